@@ -19,8 +19,8 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
@@ -364,7 +364,7 @@ func testPartitionOfTheLeader(t *testing.T) {
 		&protocol.RegisterAck{Term: term, ClusterID: old.dir.Cluster(), LeaseTTL: 60_000},
 	}
 	for _, to := range rest {
-		before := to.data.Counters().Dropped[region.DropStaleTerm].Load()
+		before := to.data.Counters().Dropped[session.DropStaleTerm].Load()
 		rev := to.data.Members()
 		// A harmless word first, so that a connection of the old leader's own stands.
 		word, err := protocol.AppendFrame(nil, &protocol.GetShardHome{Type: "nope"})
@@ -381,7 +381,7 @@ func testPartitionOfTheLeader(t *testing.T) {
 			}, patience, poll)
 		}
 		require.Eventually(t, func() bool {
-			return to.data.Counters().Dropped[region.DropStaleTerm].Load()-before == uint64(len(orders))
+			return to.data.Counters().Dropped[session.DropStaleTerm].Load()-before == uint64(len(orders))
 		}, patience, poll, "on %s", to.self)
 		assert.Equal(t, len(rev), len(to.data.Members()))
 		assert.Equal(t, owner.Epoch, to.home(mine).Epoch)

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
@@ -34,7 +34,7 @@ func (f *fleet) awaitReplicas(replicas, least int) {
 	require.EventuallyWithT(f.t, func(t *assert.CollectT) {
 		for _, m := range f.all() {
 			shards, _ := m.data.Records("counter")
-			for s := range dataplane.Allocated(shards) {
+			for s := range session.Allocated(shards) {
 				require.Equal(t, replicas, m.peers.RunningVolumes().InSync(s))
 				require.True(t, least == 1 && s.Copies == nil || int(s.Copies.Min) == least)
 			}

@@ -20,7 +20,7 @@ type deployCluster struct {
 
 var _ deploy.Cluster = deployCluster{}
 
-func (c deployCluster) LeaseTTL() time.Duration { return c.data.Authority().Patience }
+func (c deployCluster) LeaseTTL() time.Duration { return c.data.Authority().Timeout }
 
 func (c deployCluster) Up() []protocol.MemberRecord {
 	return slices.DeleteFunc(slices.Clone(c.peers.Registered()), func(m protocol.MemberRecord) bool {

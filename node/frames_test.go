@@ -15,10 +15,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/net/mapframe"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/swap"
@@ -271,7 +271,7 @@ func testHostileFrames(t *testing.T) {
 				var bad, orders, letters uint64
 				counts := to.data.Counters()
 				badBefore, lettersBefore := counts.BadFrames.Load(), counts.DeadLetters.Load()
-				ordersBefore := counts.Dropped[region.DropNotCoordinator].Load()
+				ordersBefore := counts.Dropped[session.DropNotCoordinator].Load()
 				for _, frame := range hostileFrames(t, me, b.self) {
 					m, err := protocol.DecodeFrame(frame)
 					_, isOrder := m.(protocol.Directive)
@@ -299,7 +299,7 @@ func testHostileFrames(t *testing.T) {
 				}, patience, poll, "%s: %d of %d bad frames, %d of %d dead letters", to.self.Node,
 					counts.BadFrames.Load()-badBefore, bad, counts.DeadLetters.Load()-lettersBefore, letters)
 				assert.Eventually(t, func() bool {
-					return counts.Dropped[region.DropNotCoordinator].Load()-ordersBefore == orders
+					return counts.Dropped[session.DropNotCoordinator].Load()-ordersBefore == orders
 				}, patience, poll)
 				assert.Positive(t, bad)
 				assert.Positive(t, orders)

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/internal/testkit/bubble"
@@ -126,7 +126,7 @@ func testHostilePeer(t *testing.T) {
 
 	bubble.Step(t, "its orders are dropped and counted, and do not flood the log", func(t *testing.T) {
 		const orders = 2000
-		before := b.data.Counters().Dropped[region.DropNotCoordinator].Load()
+		before := b.data.Counters().Dropped[session.DropNotCoordinator].Load()
 		for range orders {
 			for _, m := range []protocol.Message{&protocol.Leading{Term: 1 << 63}, &protocol.KillShard{
 				Term:  1 << 63,
@@ -142,7 +142,7 @@ func testHostilePeer(t *testing.T) {
 			press(t, s, b, transport.Data, []byte{1, 200, 0xff})
 		}
 		require.Eventually(t, func() bool {
-			return b.data.Counters().Dropped[region.DropNotCoordinator].Load()-before == 2*orders &&
+			return b.data.Counters().Dropped[session.DropNotCoordinator].Load()-before == 2*orders &&
 				b.data.Counters().BadFrames.Load() >= 2*orders
 		}, patience, poll)
 		b.log.flush()

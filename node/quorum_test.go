@@ -78,7 +78,7 @@ func testQuorumLost(t *testing.T) {
 	}
 	assert.Contains(t, a.refused(t, entry{Account: accountOn(mine), Amount: 1}), "is a majority of the voters up?")
 	// Once no election can be on its way, it is not waited for either.
-	require.Eventually(t, func() bool { p := a.data.Authority(); return a.data.Now() > p.Heard.Add(2*p.Patience) },
+	require.Eventually(t, func() bool { p := a.data.Authority(); return a.data.Now() > p.Heard.Add(2*p.Timeout) },
 		patience, poll)
 	began := time.Now()
 	_, err = a.region().Ask(t.Context(), entry{Account: accountOn(mine), Amount: 1})

@@ -12,7 +12,7 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
@@ -393,7 +393,7 @@ func TestLeaveDrainsAgainWhileTheVoteWaits(t *testing.T) {
 		require.NoError(t, f.stop(leaving))
 		assert.True(t, leaving.log.contains("this node has left the cluster"), leaving.log.tail())
 		shards, _ := leader.data.Records("kv")
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			assert.False(t, s.Copies.Has(store), "a replica is on the node that has left")
 		}
 	})

@@ -8,10 +8,10 @@ import (
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/entity/dataplane"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
@@ -44,7 +44,7 @@ func (c *swapCluster) Registered() bool {
 
 func (c *swapCluster) Activated() bool { return c.data.Activated() }
 
-func (c *swapCluster) Filed(ev region.StrategyFiled) { c.data.StrategyFiled(ev) }
+func (c *swapCluster) Filed(ev session.StrategyFiled) { c.data.StrategyFiled(ev) }
 
 func (c *swapCluster) AskLeader(ctx context.Context, method string, body []byte) ([]byte, error) {
 	out, err := c.calls.CallLeader(ctx, method, body, swapPolicy(method, body))

@@ -3,7 +3,7 @@ package admin
 import (
 	"slices"
 
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
@@ -23,7 +23,7 @@ func shardsAtMinimum(shardMap ShardMap, regions []protocol.RegionInfo, members [
 		}
 		stores := hostStores(r.Type, members)
 		shards, _ := shardMap.Records(r.Type)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			if !s.Owner.IsZero() && awaitsReplica(s.Copies, r.MostStandbys(), stores) {
 				places = append(places, replication.Place{Type: r.Type, Shard: s.Shard})
 			}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -38,7 +38,7 @@ func (a *memberAPI) typeDrains(who sharding.Member) (drains []spec.TypeDrainView
 	for _, t := range members[i].DrainingTypes {
 		v, names := spec.TypeDrainView{Type: t}, a.peers.Volumes()
 		shards, _ := a.shardMap.Records(t)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			if standbys = names.AppendStandbys(standbys[:0], s); s.Owner == who {
 				v.Shards++
 			} else if slices.Contains(standbys, who.Node) {

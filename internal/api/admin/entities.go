@@ -17,9 +17,9 @@ import (
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/entity/builtin"
-	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -154,9 +154,9 @@ func (a *entityCluster) Hosts(t sharding.TypeName) (hosts []sharding.Member, wai
 	}
 	waiting = map[sharding.NodeID]int{}
 	shards, _ := a.shardMap.Records(t)
-	for s := range dataplane.Allocated(shards) {
+	for s := range session.Allocated(shards) {
 		if s.State == protocol.Waiting {
-			waiting[dataplane.NodeOf(*s)]++
+			waiting[session.NodeOf(*s)]++
 		}
 	}
 	return hosts, waiting

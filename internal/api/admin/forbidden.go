@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -20,7 +20,7 @@ func lostToRequire(shardMap ShardMap, members []protocol.MemberRecord, self shar
 	for _, t := range m.Forbidden {
 		shards, _ := shardMap.Records(t)
 		lost := 0
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			if s.Copies != nil && slices.Contains(s.Copies.Former, m.Info.Store) {
 				lost++
 			}

@@ -12,9 +12,9 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -115,7 +115,7 @@ func (a *healthAPI) typeHealth(t sharding.TypeName, up []protocol.MemberRecord) 
 		return row, false
 	}
 	shards, _ := a.shardMap.Records(t)
-	for s := range dataplane.Allocated(shards) {
+	for s := range session.Allocated(shards) {
 		if s.State == protocol.Waiting {
 			row.Waiting++
 		}

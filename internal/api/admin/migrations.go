@@ -11,9 +11,9 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/internal/storage/replication"
@@ -48,7 +48,7 @@ func (a *migrationAPI) Migrations(ctx context.Context) (view spec.MigrationsView
 			continue
 		}
 		shards, _ := a.shardMap.Records(t)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			m := spec.MigrationView{
 				Type: t, Shard: s.Shard, From: s.Owner.Node, To: s.Target.Node,
 				Purpose: spec.PurposeMove, Phase: spec.PhaseSwitching,

@@ -12,7 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replica"
@@ -192,7 +192,7 @@ func (a *readinessAPI) whyUnregistered() string {
 	return "the coordinator has not acknowledged this node's regions yet"
 }
 
-func whyNoLease(a region.Authority, at sharding.Instant) string {
+func whyNoLease(a session.Authority, at sharding.Instant) string {
 	if a.LeaseUntil == 0 {
 		return "no coordinator has given this node a lease yet"
 	}

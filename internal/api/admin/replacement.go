@@ -12,8 +12,8 @@ import (
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/cluster/consensus"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
@@ -65,7 +65,7 @@ func (r *replacement) shardsToRebuild() (places []replication.Place, last bool) 
 		}
 		hosts := hostStores(g.Type, r.peers.Registered())
 		shards, _ := r.shardMap.Records(g.Type)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			if s.Copies != nil && needsRebuild(s, g.MostStandbys(), hosts, running, present()) {
 				places = append(places, replication.Place{Type: g.Type, Shard: s.Shard})
 				last = last || present().InSync(s) <= 1

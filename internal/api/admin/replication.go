@@ -18,9 +18,9 @@ import (
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replica"
 	"github.com/droverhq/drover/sharding"
@@ -155,7 +155,7 @@ func (a *replicationAPI) countShards(t sharding.TypeName, m minimum, onlyOwned b
 	v.Type, v.MinReplicas, v.Standby = t, m.Value, max(m.Standby, m.Value-1)
 	names := a.peers.Volumes()
 	shards, _ := a.shardMap.Records(t)
-	for s := range dataplane.Allocated(shards) {
+	for s := range session.Allocated(shards) {
 		if onlyOwned && s.Owner != a.self {
 			continue
 		}
@@ -181,7 +181,7 @@ func (a *replicationAPI) replicasByNode(t sharding.TypeName) map[sharding.NodeID
 	names, held := a.peers.Volumes(), map[sharding.NodeID]int{}
 	var nodes []sharding.NodeID
 	shards, _ := a.shardMap.Records(t)
-	for s := range dataplane.Allocated(shards) {
+	for s := range session.Allocated(shards) {
 		nodes = names.AppendStandbys(append(nodes[:0], s.Owner.Node), s)
 		for _, node := range nodes {
 			held[node]++
@@ -203,7 +203,7 @@ func (a *replicationAPI) nodeViews(reports []healthReport) (views []spec.NodeHea
 	var nodes []sharding.NodeID
 	for _, t := range a.shardMap.Types() {
 		shards, _ := a.shardMap.Records(t)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			nodes = names.AppendStandbys(nodes[:0], s)
 			for _, node := range nodes {
 				standbys[node]++

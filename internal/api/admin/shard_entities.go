@@ -8,9 +8,9 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -22,7 +22,7 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 		return spec.ShardEntitiesView{}, err
 	}
 	view := spec.ShardEntitiesView{
-		Type: r.Type, Shard: r.Shard, Node: dataplane.NodeOf(record), Epoch: record.Epoch,
+		Type: r.Type, Shard: r.Shard, Node: session.NodeOf(record), Epoch: record.Epoch,
 		State: record.Shown().String(), Warnings: a.monitor.StaleWarning(),
 	}
 	stats, err := a.statsOf(ctx, r.Type, record)

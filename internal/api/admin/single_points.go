@@ -5,7 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -21,7 +21,7 @@ func (a *memberAPI) SinglePoints(voters []sharding.Incarnation) []spec.SinglePoi
 			continue
 		}
 		shards, _ := a.shardMap.Records(g.Type)
-		views = append(views, domains.Type(g.Type, dataplane.Allocated(shards)))
+		views = append(views, domains.Type(g.Type, session.Allocated(shards)))
 	}
 	return views
 }

@@ -22,10 +22,10 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/entity/loadpoll"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/internal/proxy"
@@ -100,7 +100,7 @@ func (s scrape) flag(name string, on bool, labels ...string) {
 func (s scrape) dataPlane() {
 	c := s.Data.Counters()
 	for r := range c.Dropped {
-		if reason := region.DropReason(r).String(); reason != "unknown" {
+		if reason := session.DropReason(r).String(); reason != "unknown" {
 			s.count("drover_directives_dropped_total", c.Dropped[r].Load(), reason)
 		}
 	}

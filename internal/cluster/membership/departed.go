@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -30,7 +30,7 @@ func (l *Leaver) neededReplicas() (count int) {
 	own := volumeOf(l.peers, l.self)
 	for _, name := range l.embedded {
 		shards, _ := l.regions.Records(name)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			unknown := own.IsZero() && l.hasStore // its lease has expired
 			if unknown || s.Owner == l.self || !own.IsZero() && (s.Awaits == own || s.Copies.Has(own)) {
 				count++

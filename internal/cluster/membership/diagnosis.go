@@ -11,7 +11,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/gossip"
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -58,7 +58,7 @@ func (mon *Monitor) WhyNoCluster() string {
 const leaderQuestions = "is a majority of the voters up? Do they accept this node's connections?"
 
 // WhyNoLeader explains since when, or why, no leader has acknowledged this node.
-func (mon *Monitor) WhyNoLeader(a region.Authority, at sharding.Instant) string {
+func (mon *Monitor) WhyNoLeader(a session.Authority, at sharding.Instant) string {
 	if other := mon.connectivity.Other(); !other.IsZero() {
 		return fmt.Sprintf("%s; %s", other, partitionHint)
 	}

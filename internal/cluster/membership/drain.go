@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -121,7 +121,7 @@ func (d *Drainer) needsSlowReplica() bool {
 			continue
 		}
 		shards, _ := d.regions.Records(t.Type)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			c := s.Copies
 			if c == nil || c.Min < 2 || len(c.Set) != int(c.Min) || len(c.Set) > t.MostStandbys() || !c.Has(own) {
 				continue
@@ -248,7 +248,7 @@ func (d *Drainer) soleReplicas(own sharding.Incarnation) (count int) {
 	isElsewhere := func(store sharding.Incarnation) bool { return names[store] != "" && names[store] != d.self.Node }
 	for _, t := range embeddedTypes(d.types) {
 		shards, _ := d.regions.Records(t)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			if c := s.Copies; c == nil && (s.Owner == d.self || s.State == protocol.Waiting && s.Awaits == own) ||
 				c != nil && c.Has(own) && !slices.ContainsFunc(c.Set, isElsewhere) {
 				count++

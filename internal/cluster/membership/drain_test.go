@@ -10,7 +10,7 @@ import (
 
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -33,8 +33,8 @@ type oneShard struct {
 	onDrain func()
 }
 
-func (r *oneShard) Records(sharding.TypeName) (region.Records, sharding.Revision) {
-	return region.Records{{r.record}}, sharding.Revision{}
+func (r *oneShard) Records(sharding.TypeName) (session.Records, sharding.Revision) {
+	return session.Records{{r.record}}, sharding.Revision{}
 }
 
 func (r *oneShard) Drain(context.Context, bool) error {

@@ -14,9 +14,9 @@ import (
 	"github.com/droverhq/drover/internal/cluster/gossip"
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -67,7 +67,7 @@ type Transport interface {
 // Session is the data plane's session with the leader.
 type Session interface {
 	Now() sharding.Instant // the clock of Authority
-	Authority() region.Authority
+	Authority() session.Authority
 	Leader() (m sharding.Member, term uint64)
 	LeaderHinted(m sharding.Member, term uint64)
 	Registered() (bool, sharding.Revision)
@@ -76,7 +76,7 @@ type Session interface {
 
 // Regions hosts the node's shards.
 type Regions interface {
-	Records(sharding.TypeName) (region.Records, sharding.Revision)
+	Records(sharding.TypeName) (session.Records, sharding.Revision)
 	Size(sharding.TypeName) (shards, entities int)
 	Room() *queue.Budget
 	Drain(ctx context.Context, handOff bool) error

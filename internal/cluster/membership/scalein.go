@@ -10,8 +10,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -172,7 +172,7 @@ func (l *Leaver) movableTypes(self protocol.MemberRecord, staying []protocol.Mem
 	for _, t := range slices.Concat(l.embedded, l.proxies) {
 		hosts, least := count(staying, func(m protocol.MemberRecord) bool { return m.Accepts(t) }), 1
 		shards, _ := l.regions.Records(t)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			if s.Copies.Has(self.Info.Store) {
 				least = max(least, int(s.Copies.Min))
 			}

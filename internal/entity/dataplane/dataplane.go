@@ -37,8 +37,8 @@ import (
 	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/entity/projection"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/entity/withdrawal"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -84,7 +84,7 @@ type Type struct {
 
 // Config opens a Plane.
 type Config struct {
-	Session     region.SessionConfig // Regions is filled in from Types
+	Session     session.Config // Regions is filled in from Types
 	Types       []Type
 	Sender      Sender
 	Pool        *entity.Pool
@@ -125,7 +125,7 @@ type Plane struct {
 	lost lostTells
 
 	cfg      Config
-	session  *region.Session
+	session  *session.Session
 	counted  *protocol.StoreCount // the session's goroutine's: what it knows of Disk
 	inbox    *queue.Queue[sessionItem]
 	asks     queue.Asks[protocol.Reply, way]
@@ -183,7 +183,7 @@ type Plane struct {
 
 // Counters count since the start. They are read while they grow.
 type Counters struct {
-	Dropped     [8]atomic.Uint64 // directives, by region.DropReason
+	Dropped     [8]atomic.Uint64 // directives, by session.DropReason
 	DeadLetters atomic.Uint64
 	Panics      atomic.Uint64
 	BadFrames   atomic.Uint64
@@ -220,7 +220,7 @@ func Open(cfg Config) *Plane {
 	}
 	p := &Plane{
 		cfg:      cfg,
-		session:  region.NewSession(cfg.Session),
+		session:  session.New(cfg.Session),
 		inbox:    queue.New[sessionItem](0),
 		letters:  newDeadLetters(cfg.DeadLetters, cfg.Wall),
 		room:     queue.NewBudget(cfg.MaxMessages, cfg.MaxBytes),

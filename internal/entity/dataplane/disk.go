@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/replication"
@@ -32,8 +32,8 @@ type Copies interface {
 }
 
 // tellCopies passes on a change of the map, before the region hears of it and opens a log.
-func (p *Plane) tellCopies(c region.ToRegion) {
-	changed, is := c.Event.(region.MapChanged)
+func (p *Plane) tellCopies(c session.ToRegion) {
+	changed, is := c.Event.(session.MapChanged)
 	if is && p.cfg.OnShards != nil {
 		p.cfg.OnShards(c.Type, changed.Records)
 	}
@@ -70,7 +70,7 @@ func (p *Plane) tellCount() {
 	}
 	if now := p.cfg.Disk.Count(); p.counted == nil || *p.counted != now {
 		p.counted = &now
-		for _, c := range p.session.Step(p.cfg.Now(), region.StoreCounted{Count: now}) {
+		for _, c := range p.session.Step(p.cfg.Now(), session.StoreCounted{Count: now}) {
 			p.do(c)
 		}
 	}
@@ -83,7 +83,7 @@ func (p *Plane) beginStore(start uint64) {
 	for told := false; ; told = true {
 		err := p.cfg.Disk.Begin(p.ctx, start)
 		if err == nil || errors.Is(err, journal.ErrFenced) { // a later start has begun
-			p.post(region.Ticked{})
+			p.post(session.Ticked{})
 			return
 		}
 		if !told && p.ctx.Err() == nil {

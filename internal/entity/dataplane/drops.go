@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/layout"
 )
@@ -33,14 +34,14 @@ func (p *Plane) followDrops() {
 }
 
 // fits reports whether the region can follow the type that the map has under its name.
-func (s *shell) fits(session *region.Session) bool {
-	if s.keySeparator() != session.KeySeparator(s.typ) {
+func (s *shell) fits(shardMap *session.Session) bool {
+	if s.keySeparator() != shardMap.KeySeparator(s.typ) {
 		return false
 	}
-	if shards := session.Layout(s.typ); shards != nil {
+	if shards := shardMap.Layout(s.typ); shards != nil {
 		return layout.Reaches(shards.Initial(), s.numShards()) && s.numShards() <= shards.Count()
 	}
-	return !s.layout.Load().Doubled() && s.numShards() == session.NumShards(s.typ)
+	return !s.layout.Load().Doubled() && s.numShards() == shardMap.NumShards(s.typ)
 }
 
 func (p *Plane) closeProxy(s *shell) {

@@ -73,7 +73,7 @@ func (s *shell) hasToForward(ctx context.Context) bool {
 // the shard's backlog would wait in the buffer, and be lost when this node exits.
 func (p *Plane) hasSuccessor(t protocol.RegionInfo, shard sharding.ShardID) (found bool) {
 	p.call(func() {
-		home := p.session.Home(t.Type, shard)
+		home := p.session.Record(t.Type, shard)
 		found = home.HasSuccessor(t.Type, t.Persistence == protocol.PersistEmbedded, p.session.Members())
 	})
 	return found

@@ -16,8 +16,8 @@ import (
 
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/entity"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -364,7 +364,7 @@ func (w *world) start(self sharding.Member, hosts bool, change func(*Config)) *n
 		refused:    make(chan protocol.Refusal, 16),
 		registered: make(chan sharding.Incarnation, 64),
 	}
-	cfg := Config{Session: region.SessionConfig{
+	cfg := Config{Session: session.Config{
 		Self: self,
 		Info: protocol.NodeInfo{MinWire: 1, MaxWire: protocol.Version},
 	}, Sender: hub{w, self}, Pool: w.pool, Now: w.now,

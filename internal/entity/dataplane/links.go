@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -60,13 +61,13 @@ func (p *Plane) isLinked(m sharding.Member) bool {
 func (s *shell) introduce(ev region.Event) []region.Command {
 	var m sharding.Member
 	switch ev := ev.(type) {
-	case region.MemberGone:
+	case session.MemberGone:
 		delete(s.met, ev.Member)
 		return nil
-	case region.MemberCame:
+	case session.MemberCame:
 		delete(s.met, ev.Member) // the region may have forgotten it since
 		m = ev.Member
-	case region.Ordered:
+	case session.Ordered:
 		if home, ok := ev.Directive.(*protocol.ShardHome); ok { // it may be ahead of the map
 			m = home.Shard.Owner
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -198,7 +198,7 @@ func TestAsksEndWhenTheirShardIsRevoked(t *testing.T) {
 		require.Eventually(t, func() bool { return n.asks.Len() == 1 }, patience, poll)
 	}
 	rec.Epoch, rec.Chain, rec.Granted = rec.Epoch+1, rec.Epoch+1, 1<<40
-	revoked := region.ToRegion{Type: "t", Event: region.MapChanged{Records: []protocol.ShardRecord{rec}}}
+	revoked := session.ToRegion{Type: "t", Event: session.MapChanged{Records: []protocol.ShardRecord{rec}}}
 	for _, n := range askers {
 		n.call(func() { n.endRevokedAsks(revoked) })
 	}

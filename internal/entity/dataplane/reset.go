@@ -101,7 +101,7 @@ func (p *Plane) endLostAsks(peer sharding.Member, forwarded []forwardedAsk) {
 			if w.resets >= count {
 				return false
 			}
-			home := p.session.Home(w.typ, w.shard)
+			home := p.session.Record(w.typ, w.shard)
 			if home.Epoch <= w.epoch {
 				return w.to == peer
 			}

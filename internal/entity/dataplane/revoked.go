@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -15,8 +15,8 @@ import (
 const revokedGrace = 2 * time.Second
 
 // endRevokedAsks runs on the session's goroutine.
-func (p *Plane) endRevokedAsks(c region.ToRegion) {
-	changed, ok := c.Event.(region.MapChanged)
+func (p *Plane) endRevokedAsks(c session.ToRegion) {
+	changed, ok := c.Event.(session.MapChanged)
 	if !ok {
 		return
 	}
@@ -52,7 +52,7 @@ func (p *Plane) endFailedOverAsks(members []protocol.MemberRecord) {
 		if !slices.Contains(suspects, w.to) {
 			return false
 		}
-		home := p.session.Home(w.typ, w.shard)
+		home := p.session.Record(w.typ, w.shard)
 		if home.Epoch > w.epoch {
 			return home.Chain > w.epoch // otherwise it was handed off
 		}

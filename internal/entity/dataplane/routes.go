@@ -1,7 +1,7 @@
 package dataplane
 
 import (
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -9,7 +9,7 @@ import (
 // Routes is a snapshot of a type's map, for clients that send to owners directly. It is shared, and never changed.
 type Routes struct {
 	Shards  uint32
-	Records region.Records             // empty until the node has a map of the type
+	Records session.Records            // empty until the node has a map of the type
 	HTTP    map[sharding.NodeID]string // the advertised address of each member
 
 	KeySeparator string

@@ -7,12 +7,13 @@ import (
 	"log/slog"
 
 	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
 
 type sessionItem struct {
-	event region.Event
+	event session.Event
 	call  func()
 }
 
@@ -39,7 +40,7 @@ func (p *Plane) own() {
 // noteAuthority shows those who send what the session has heard from the leader.
 func (p *Plane) noteAuthority() {
 	if a := p.session.Authority(); a.Heard > 0 {
-		p.leaderless.Store(int64(a.Heard.Add(2 * a.Patience)))
+		p.leaderless.Store(int64(a.Heard.Add(2 * a.Timeout)))
 		if a.LeaseUntil > 0 { // the version comes with the first lease
 			first := p.active.Swap(uint32(a.Active)) == 0
 			if first && p.cfg.Copies != nil {
@@ -68,15 +69,15 @@ func (p *Plane) Following() (leader sharding.Member, version uint8) {
 }
 
 // routine says that an event comes again and again, also to a node on which nothing happens.
-func routine(ev region.Event) bool {
+func routine(ev session.Event) bool {
 	switch ev.(type) {
-	case region.Ticked, region.LeaderHinted, region.LoadMeasured:
+	case session.Ticked, session.LeaderHinted, session.LoadMeasured:
 		return true
 	}
 	return false
 }
 
-func (p *Plane) step(ev region.Event) {
+func (p *Plane) step(ev session.Event) {
 	p.tellCount()
 	commands := p.session.Step(p.cfg.Now(), ev)
 	p.held.Store(p.session.Held()) // before the regions start shards
@@ -89,22 +90,22 @@ func (p *Plane) step(ev region.Event) {
 	}
 }
 
-func (p *Plane) post(ev region.Event) { p.inbox.Put(sessionItem{event: ev}) }
+func (p *Plane) post(ev session.Event) { p.inbox.Put(sessionItem{event: ev}) }
 
-func (p *Plane) do(c region.Command) {
+func (p *Plane) do(c session.Command) {
 	switch c := c.(type) {
-	case region.SendLeader:
+	case session.SendLeader:
 		p.sendControl(c.To, c.Message)
-	case region.ToRegion:
+	case session.ToRegion:
 		p.tellCopies(c)
 		p.inherit(c)
 		p.endRevokedAsks(c)
 		p.toRegions(c)
-	case region.DropDirective:
+	case session.DropDirective:
 		p.counts.Dropped[int(c.Reason)%len(p.counts.Dropped)].Add(1)
 		level := slog.LevelWarn
 		// an answer that comes after a change of leader, or twice: it extends nothing, and nobody meant harm
-		if c.Reason == region.DropRenewal {
+		if c.Reason == session.DropRenewal {
 			level = slog.LevelDebug
 		}
 		// who floods must not fill the disk
@@ -125,31 +126,31 @@ func (p *Plane) do(c region.Command) {
 				hidden,
 			)
 		}
-	case region.MapAdvanced:
+	case session.MapAdvanced:
 		p.previousMap = c.Revision.Index
 		p.mapAdvanced()
-	case region.WorkersChanged:
+	case session.WorkersChanged:
 		if p.cfg.OnWorkers != nil {
 			p.cfg.OnWorkers(c.Revision, c.Changed, c.Gone)
 		}
-	case region.AdoptLeaseVoters:
+	case session.AdoptLeaseVoters:
 		p.adoptVoters(c)
-	case region.RevokeLease:
+	case session.RevokeLease:
 		p.revoke(c.Request)
-	case region.RegionRefused:
+	case session.RegionRefused:
 		p.refusedFor(c.Refusal)
 		p.cfg.OnRefused(c.Refusal)
-	case region.BeginStore:
+	case session.BeginStore:
 		p.wg.Go(func() { p.beginStore(c.Start) })
-	case region.ConfirmStore:
+	case session.ConfirmStore:
 		p.cfg.Disk.Confirm(c.Count)
-	case region.LeaderChanged:
+	case session.LeaderChanged:
 		p.leader.Store(&c.Leader)
 		p.cfg.OnLeader(c.Leader, c.Term)
-	case region.Registered:
+	case session.Registered:
 		p.refusal.Store(nil)
 		p.cfg.OnRegistered(c.ClusterID, c.Term)
-	case region.Drained:
+	case session.Drained:
 		select {
 		case <-p.drained:
 		default:
@@ -160,7 +161,7 @@ func (p *Plane) do(c region.Command) {
 	}
 }
 
-func (p *Plane) toRegions(c region.ToRegion) {
+func (p *Plane) toRegions(c session.ToRegion) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if c.Type != "" {
@@ -220,7 +221,7 @@ func (p *Plane) call(f func()) bool {
 // floods waits for the session, and never has more than one directive in memory or in the way of the leader's.
 func (p *Plane) HandleControl(from sharding.Member, coordinator bool, m protocol.Directive) {
 	step := func() {
-		p.step(region.DirectiveReceived{From: from, Coordinator: coordinator, Message: m})
+		p.step(session.DirectiveReceived{From: from, Coordinator: coordinator, Message: m})
 		p.noteAuthority()
 	}
 	if !p.inbox.Do(step) {
@@ -229,26 +230,26 @@ func (p *Plane) HandleControl(from sharding.Member, coordinator bool, m protocol
 }
 
 // toAll hands an event to every region.
-func (p *Plane) toAll(ev region.Event) { p.toRegions(region.ToRegion{Event: ev}) }
+func (p *Plane) toAll(ev region.Event) { p.toRegions(session.ToRegion{Event: ev}) }
 
 // MembershipChanged makes the session register again.
-func (p *Plane) MembershipChanged() { p.post(region.MembershipChanged{}) }
+func (p *Plane) MembershipChanged() { p.post(session.MembershipChanged{}) }
 
 // StrategyFiled tells the cluster that this node's file names another strategy for one of its types now.
-func (p *Plane) StrategyFiled(ev region.StrategyFiled) { p.post(ev) }
+func (p *Plane) StrategyFiled(ev session.StrategyFiled) { p.post(ev) }
 
 // TagsChanged registers this node with other tags.
-func (p *Plane) TagsChanged(tags map[string]string) { p.post(region.TagsChanged{Tags: tags}) }
+func (p *Plane) TagsChanged(tags map[string]string) { p.post(session.TagsChanged{Tags: tags}) }
 
 // LeaderHinted says what raft knows.
 func (p *Plane) LeaderHinted(m sharding.Member, term uint64) {
-	p.post(region.LeaderHinted{Leader: m, Term: term})
+	p.post(session.LeaderHinted{Leader: m, Term: term})
 }
 
 // Drain hands off every shard and ends the regions, bounded by ctx; with handOff false they stop where they are.
 // Afterwards the node only routes. A drain with handoff that was given up may be followed by one without.
 func (p *Plane) Drain(ctx context.Context, handOff bool) error {
-	p.post(region.StopRequested{Drain: handOff})
+	p.post(session.StopRequested{Drain: handOff})
 	select {
 	case <-p.drained:
 		p.awaitForwarding(ctx)
@@ -263,7 +264,7 @@ func (p *Plane) Drain(ctx context.Context, handOff bool) error {
 // Forsake fails the messages that wait here for a shard of a type: the node shuts down, and no other can take one.
 func (p *Plane) Forsake(t sharding.TypeName) {
 	if _, was := p.forsaken.Swap(t, nil); !was {
-		p.toRegions(region.ToRegion{Type: t, Event: region.Forsaken{}})
+		p.toRegions(session.ToRegion{Type: t, Event: region.Forsaken{}})
 	}
 }
 
@@ -284,6 +285,6 @@ func (p *Plane) ownedChanged(t sharding.TypeName, shards []protocol.ShardEpoch) 
 		}
 	}
 	// The lock is held so that two regions' reports reach the session in the order in which they were put together.
-	p.post(region.OwnedReported{Owned: all})
+	p.post(session.OwnedReported{Owned: all})
 	p.mu.Unlock()
 }

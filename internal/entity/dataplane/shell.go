@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/entity/leasegate"
 	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
@@ -91,7 +92,6 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 		NumShards: t.Info.NumShards,
 		Hosts:     t.Info.Hosts,
 		Budget:    mailboxBudget{share},
-		Off:       p.cfg.Session.Off,
 
 		KeySeparator: t.Info.KeySeparator,
 		ShortLease:   deadline,
@@ -356,7 +356,7 @@ func (s *shell) run(c region.Command) {
 	case region.ToCoordinator:
 		s.toCoordinator(c.Message)
 	case region.RenewNow:
-		s.p.post(region.RenewRequested{})
+		s.p.post(session.RenewRequested{})
 	case region.OwnedChanged:
 		s.p.ownedChanged(s.typ, c.Shards)
 	default:
@@ -379,7 +379,7 @@ func (s *shell) toCoordinator(m protocol.Message) {
 
 // itemFor returns the item that gives an event of the session to the region, or AskIdle to the proxy.
 func (s *shell) itemFor(ev region.Event) regionItem {
-	ordered, _ := ev.(region.Ordered)
+	ordered, _ := ev.(session.Ordered)
 	if ask, is := ordered.Directive.(*protocol.AskIdle); is && s.proxy != nil {
 		return regionItem{call: func() { s.toCoordinator(s.proxy.AnswerIdle(ask)) }}
 	}
@@ -456,13 +456,13 @@ func (p *Plane) proxy(t sharding.TypeName) (*shell, error) {
 		p.session.Follow(t)
 		var first []region.Event
 		for _, m := range p.session.Members() {
-			first = append(first, region.MemberCame{Member: m.Member})
+			first = append(first, session.MemberCame{Member: m.Member})
 		}
 		var records []protocol.ShardRecord
 		for r := range p.session.Map(t) {
 			records = append(records, r)
 		}
-		first = append(first, region.MapChanged{
+		first = append(first, session.MapChanged{
 			Revision: p.session.Revision(), Full: true, Records: records, Layout: p.session.Layout(t),
 		})
 		// On this goroutine no change of the map slips between the copy and the region's first event.

@@ -8,6 +8,7 @@ import (
 	"github.com/droverhq/drover/internal/entity/leasegate"
 	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/lease"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -79,7 +80,7 @@ func (p *Plane) followLeases(revision uint64, members []protocol.MemberRecord) {
 	p.short.voter.Forget(p.cfg.Now(), revision, members)
 }
 
-func (p *Plane) adoptVoters(c region.AdoptLeaseVoters) {
+func (p *Plane) adoptVoters(c session.AdoptLeaseVoters) {
 	var ttl time.Duration
 	if len(c.Voters.Members) > 0 {
 		ttl = p.session.Authority().TTL
@@ -108,7 +109,7 @@ func (p *Plane) ping() {
 				p.sendLease(voter, *ping)
 			}
 			if starved {
-				p.post(region.ShortLeaseStarved{Version: voters.Version})
+				p.post(session.ShortLeaseStarved{Version: voters.Version})
 			}
 		}
 		if timer.Stop(); next > 0 {

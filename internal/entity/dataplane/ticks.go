@@ -9,7 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/entity/loadmeter"
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -31,8 +31,8 @@ func (p *Plane) tick() {
 			tick.Reset(sys.UntilNext(next))
 		}
 		now := p.cfg.Now()
-		if !p.inbox.Do(func() { p.step(region.Ticked{}) }) && !p.ticking.Swap(true) { // likewise
-			p.inbox.Put(sessionItem{call: func() { p.ticking.Store(false); p.step(region.Ticked{}) }})
+		if !p.inbox.Do(func() { p.step(session.Ticked{}) }) && !p.ticking.Swap(true) { // likewise
+			p.inbox.Put(sessionItem{call: func() { p.ticking.Store(false); p.step(session.Ticked{}) }})
 		}
 		sweep := now >= sweepAt
 		if sweep {
@@ -52,7 +52,7 @@ func (p *Plane) tick() {
 			loadAt = now.Add(loadEvery)
 			p.withdrawals.Sweep(now)
 			p.sampleOverload(now)
-			p.post(region.LoadMeasured{Load: p.load()})
+			p.post(session.LoadMeasured{Load: p.load()})
 		}
 	}
 }
@@ -64,8 +64,8 @@ func (p *Plane) rests() bool {
 }
 
 // inherit passes the load of a shard that moves here to its runtime.
-func (p *Plane) inherit(c region.ToRegion) {
-	ordered, _ := c.Event.(region.Ordered)
+func (p *Plane) inherit(c session.ToRegion) {
+	ordered, _ := c.Event.(session.Ordered)
 	start, ok := ordered.Directive.(*protocol.StartShard)
 	if !ok {
 		return

@@ -8,7 +8,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/queue"
 	"github.com/droverhq/drover/internal/entity"
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -17,14 +17,14 @@ import (
 func TestRoutineLetsTheNodeRest(t *testing.T) {
 	p := &Plane{
 		cfg:     Config{Now: func() sharding.Instant { return 1 }},
-		session: region.NewSession(region.SessionConfig{}),
+		session: session.New(session.Config{}),
 		room:    queue.NewBudget(0, 0),
 	}
-	for _, ev := range []region.Event{region.Ticked{}, region.LeaderHinted{}, region.LoadMeasured{}} {
+	for _, ev := range []session.Event{session.Ticked{}, session.LeaderHinted{}, session.LoadMeasured{}} {
 		p.step(ev)
 		require.True(t, p.rests(), "%T", ev)
 	}
-	p.step(region.MembershipChanged{})
+	p.step(session.MembershipChanged{})
 	require.False(t, p.rests())
 }
 
@@ -33,11 +33,11 @@ func TestReportsContinueTheLoadOfAStartOrder(t *testing.T) {
 	pool := entity.NewPool()
 	defer pool.Close()
 	runtime := entity.New(entity.Config{Type: "t", Now: now, Pool: pool, Logger: slog.New(slog.DiscardHandler)})
-	p := &Plane{cfg: Config{Now: now, Session: region.SessionConfig{Regions: []protocol.RegionInfo{{Type: "t"}}}}}
+	p := &Plane{cfg: Config{Now: now, Session: session.Config{Regions: []protocol.RegionInfo{{Type: "t"}}}}}
 	p.regions = map[sharding.TypeName]*shell{"t": {runtime: runtime, inbox: queue.New[regionItem](0)}}
 	p.byType.Store(&byType{all: p.regions})
 
 	before := protocol.ShardLoad{Type: "t", Shard: 3, Rate: 2, Traffic: protocol.Traffic{Fast: 2000, Span: 60}}
-	p.do(region.ToRegion{Type: "t", Event: region.Ordered{Directive: &protocol.StartShard{Load: &before}}})
+	p.do(session.ToRegion{Type: "t", Event: session.Ordered{Directive: &protocol.StartShard{Load: &before}}})
 	require.Equal(t, []protocol.ShardLoad{before}, p.load().Shards)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -130,7 +131,7 @@ func (p *Plane) HandleUnsent(to sharding.Member, frame []byte) {
 func (p *Plane) Gone(m sharding.Member) {
 	p.inbox.Put(sessionItem{call: func() { // it may come from the session's own goroutine
 		p.asks.LoseIf(func(w way) bool {
-			home := p.session.Home(w.typ, w.shard)
+			home := p.session.Record(w.typ, w.shard)
 			handedOn := home.Epoch > w.epoch && home.Chain <= w.epoch
 			return w.to == m && !handedOn
 		}, protocol.Reply{Status: statusGone, Payload: []byte(m.Node)})
@@ -148,19 +149,19 @@ func gone(t sharding.TypeName, node []byte) error {
 // whomFor says for whom a shard waits.
 func (p *Plane) whomFor(t sharding.TypeName, shard sharding.ShardID) string {
 	var home protocol.ShardRecord
-	p.call(func() { home = p.session.Home(t, shard) })
+	p.call(func() { home = p.session.Record(t, shard) })
 	return fmt.Sprintf("shard %d of %s waits for node %s, which has its state in data_dir: start it again; "+
 		"if it runs, its log says why", shard, t, home.Source.Node)
 }
 
 // whyWaited says why a message waited for its shard until its deadline, as far as this node can tell.
 func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) (string, reason.Code) {
-	var a region.Authority
+	var a session.Authority
 	var home protocol.ShardRecord
 	hosts, draining, accepting := 0, 0, 0
 	p.call(func() {
 		a = p.session.Authority()
-		home = p.session.Home(t, shard)
+		home = p.session.Record(t, shard)
 		for _, m := range p.session.Members() {
 			if !slices.Contains(m.Hosts, t) {
 				continue

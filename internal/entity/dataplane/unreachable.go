@@ -41,5 +41,5 @@ func (p *Plane) CutOff() bool {
 	a := p.Authority()
 	p.linking.Lock()
 	defer p.linking.Unlock()
-	return len(p.unreachable) > 0 || a.Heard > 0 && p.cfg.Now() > a.Heard.Add(a.Patience)
+	return len(p.unreachable) > 0 || a.Heard > 0 && p.cfg.Now() > a.Heard.Add(a.Timeout)
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/entity"
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
@@ -74,7 +74,7 @@ func (p *Plane) Leader() (m sharding.Member, term uint64) {
 func (p *Plane) Now() sharding.Instant { return p.cfg.Now() }
 
 // Authority gives what this node knows of the leader's power, and how fresh that is.
-func (p *Plane) Authority() (a region.Authority) {
+func (p *Plane) Authority() (a session.Authority) {
 	p.call(func() { a = p.session.Authority() })
 	return a
 }
@@ -94,8 +94,8 @@ func (p *Plane) Types() (out []sharding.TypeName) {
 
 // Records gives the records of all shards of a type, by number, with the revision they are of; nil for a type that
 // nobody knows. The session does not wait for whoever reads them.
-func (p *Plane) Records(t sharding.TypeName) (shards region.Records, rev sharding.Revision) {
-	p.call(func() { shards, rev = p.session.Lend(t), p.session.Revision() })
+func (p *Plane) Records(t sharding.TypeName) (shards session.Records, rev sharding.Revision) {
+	p.call(func() { shards, rev = p.session.Snapshot(t), p.session.Revision() })
 	return shards, rev
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -93,7 +94,7 @@ func (p *Plane) Watch(ctx context.Context, t sharding.TypeName) <-chan sharding.
 // 100 000 shards are written down.
 func (p *Plane) Map(t sharding.TypeName) sharding.MapChange {
 	c := sharding.MapChange{Type: t}
-	var records region.Records
+	var records session.Records
 	var members []protocol.MemberRecord
 	var workers []protocol.WorkerRecord
 	p.call(func() {
@@ -197,7 +198,7 @@ func (p *Plane) ShardOf(t sharding.TypeName, id string) (sharding.ShardID, error
 func (p *Plane) Home(t sharding.TypeName, shard sharding.ShardID) (found protocol.ShardRecord) {
 	serving := shard
 	p.call(func() {
-		found = p.session.Home(t, shard)
+		found = p.session.Record(t, shard)
 		layout := p.session.Layout(t)
 		if layout != nil {
 			serving = layout.Serving(shard)

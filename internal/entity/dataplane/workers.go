@@ -86,7 +86,7 @@ func (p *Plane) workerRoutes(t sharding.TypeName) (*Routes, error) {
 			*r = *last
 		} else {
 			workers, _ := p.session.Workers(t)
-			r.Shards, r.Records, r.Revision = p.session.NumShards(t), p.session.Lend(t), p.session.TypeRevision(t)
+			r.Shards, r.Records, r.Revision = p.session.NumShards(t), p.session.Snapshot(t), p.session.TypeRevision(t)
 			r.Workers, r.Addresses = true, make(map[sharding.Member]string, len(workers))
 			for _, w := range workers {
 				r.Addresses[w.Member] = w.Address

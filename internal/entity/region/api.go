@@ -3,26 +3,10 @@ package region
 import (
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
 )
-
-// SessionConfig configures the node's session with the coordinator.
-type SessionConfig struct {
-	Self       sharding.Member
-	Info       protocol.NodeInfo
-	Regions    []protocol.RegionInfo
-	Supersedes []sharding.Incarnation
-	// of the cluster this node has been part of (data_dir); zero: the first RegisterAck tells
-	ClusterID     sharding.Incarnation
-	RegisterEvery time.Duration // default 5 s
-	// Seen is the index of the newest map under which an earlier process has written to the node's store.
-	Seen uint64
-	// Confirmed is the count of the latest ConfirmStore to an earlier process.
-	Confirmed protocol.ConfirmedCount
-	Off       Mutations
-}
 
 // Mutations names the rules that a mutation test can take out of a region.
 type Mutations struct {
@@ -33,151 +17,11 @@ type Mutations struct {
 	SplitOrder bool // let direct messages to a child overtake those sent to its parent
 }
 
-// Event happens to a Session or a Region.
-type Event interface{ event() }
+// Event happens to a Region. The events that come from the session are declared in its package.
+type Event interface{ session.RegionEvent }
 
-// Command is what a Session or a Region wants done.
+// Command is what a Region wants done.
 type Command interface{ command() }
-
-// Events of the Session.
-type (
-	// Ticked carries the time, at least every 50 ms, to the Session and to every Region.
-	Ticked struct{}
-	// DirectiveReceived is a control message that came over a connection of an authenticated peer.
-	DirectiveReceived struct {
-		From        sharding.Member
-		Coordinator bool // the peer may be a coordinator (role in its certificate, or keyed handshake)
-		Message     protocol.Directive
-	}
-	// LeaderHinted is what raft (on a raft server) says of the leader: it helps to register sooner and grants nothing.
-	LeaderHinted struct {
-		Leader sharding.Member
-		Term   uint64
-	}
-	// MembershipChanged: Serf saw a change. The session registers again.
-	MembershipChanged struct{}
-	// StrategyFiled: this node's file names another strategy for a type now. The session registers again, so that the
-	// cluster knows.
-	StrategyFiled struct {
-		Type      sharding.TypeName
-		Strategy  protocol.StrategySpec
-		Findings  protocol.FindingPolicy
-		Rejection protocol.Rejection
-	}
-	// TagsChanged replaces the node's tags. The session registers again.
-	TagsChanged struct{ Tags map[string]string }
-	// LoadMeasured is what the next renewal reports.
-	LoadMeasured struct{ Load protocol.NodeLoad }
-	// StoreCounted: the node's store has come as far as that. The shell tells it before any other event, so that a
-	// renewal covers whatever has left the node before.
-	StoreCounted struct{ Count protocol.StoreCount }
-	// OwnedReported is what the regions serve, all types; the shell sends it after OwnedChanged. The next Register
-	// tells it.
-	OwnedReported struct{ Owned []protocol.TypeShards }
-	// RenewRequested passes on a region's RenewNow.
-	RenewRequested struct{}
-	// StopRequested begins leaving: with Drain all shards are handed off first; without, the regions stop where they
-	// are. Both end with Drained, and the node goes on routing until then.
-	StopRequested struct{ Drain bool }
-)
-
-func (Ticked) event()            {}
-func (DirectiveReceived) event() {}
-func (LeaderHinted) event()      {}
-func (MembershipChanged) event() {}
-func (StrategyFiled) event()     {}
-func (TagsChanged) event()       {}
-func (LoadMeasured) event()      {}
-func (StoreCounted) event()      {}
-func (OwnedReported) event()     {}
-func (RenewRequested) event()    {}
-func (StopRequested) event()     {}
-
-// Commands of the Session.
-type (
-	// SendLeader sends a control message to the present leader.
-	SendLeader struct {
-		To      sharding.Member
-		Message protocol.Message
-	}
-	// ToRegion hands an event to the region of a type (every region where Type is empty).
-	ToRegion struct {
-		Type  sharding.TypeName
-		Event Event
-	}
-	// DropDirective: an order that did not count; the shell counts it by Reason and logs it at WARN.
-	DropDirective struct {
-		From   sharding.Member
-		Kind   protocol.FrameKind
-		Term   uint64
-		Reason DropReason
-	}
-	// MapAdvanced: ShardMapChanged on this node.
-	MapAdvanced struct{ Revision sharding.Revision }
-	// RegionRefused: the coordinator refuses a region, with the reason (numbers of shards differ, …), or the whole
-	// node. The node ends with it, but for RefusedOldStore: the session goes on asking.
-	RegionRefused struct{ Refusal protocol.Refusal }
-	// BeginStore has the node's store begin under a number, durably. StoreCounted tells once it has. Until then the
-	// session asks for no lease.
-	BeginStore struct{ Start uint64 }
-	// ConfirmStore has the node's store persist a count that the log has recorded. Nothing waits for that.
-	ConfirmStore struct{ Count protocol.ConfirmedCount }
-	// LeaderChanged: the session follows another leader now; zero: none.
-	LeaderChanged struct {
-		Leader sharding.Member
-		Term   uint64
-	}
-	// Registered: RegisterAck came; the node is part of the cluster with this ID.
-	Registered struct {
-		ClusterID sharding.Incarnation
-		Term      uint64
-	}
-	// Drained: what StopRequested began has ended, nothing is owned or served any more.
-	Drained struct{}
-)
-
-func (SendLeader) command()    {}
-func (ToRegion) command()      {}
-func (DropDirective) command() {}
-func (MapAdvanced) command()   {}
-func (RegionRefused) command() {}
-func (BeginStore) command()    {}
-func (ConfirmStore) command()  {}
-func (LeaderChanged) command() {}
-func (Registered) command()    {}
-func (Drained) command()       {}
-
-// DropReason says why a directive did not count.
-type DropReason uint8
-
-// The reasons.
-const (
-	DropNotCoordinator DropReason = iota // peer may not be a coordinator
-	DropNotLeader                        // not the leader of that term
-	DropStaleTerm
-	DropIncarnation
-	DropCluster // of another cluster
-	DropRenewal // acknowledges no renewal of this node that is still open
-)
-
-// String gives the metric label.
-func (r DropReason) String() string {
-	switch r {
-	case DropNotCoordinator:
-		return "not_coordinator"
-	case DropNotLeader:
-		return "not_leader"
-	case DropStaleTerm:
-		return "stale_term"
-	case DropIncarnation:
-		return "incarnation"
-	case DropCluster:
-		return "cluster"
-	case DropRenewal:
-		return "renewal"
-	}
-	return "unknown"
-}
 
 // Config configures the region of one type on one node.
 type Config struct {
@@ -201,6 +45,8 @@ type Config struct {
 // Events of a Region. Of those that each message brings (Submitted, Arrived, EffectReady) there are direct calls too:
 // Region.Submit, Region.Arrive and Region.Answer.
 type (
+	// Ticked carries the time, at least every 50 ms.
+	Ticked struct{}
 	// Submitted is a message of this node's own senders. Deadline 0: none. Payload must not change until the message
 	// has left.
 	Submitted struct {
@@ -237,24 +83,6 @@ type (
 	// Until the next PeerUp or PeerDown, asks for them are refused, so that their callers can try another node.
 	PeerUnreachable struct{ Peer sharding.Member }
 	PeerUp          struct{ Peer sharding.Member }
-	// MemberCame: the map has the incarnation; it is told before the records of the same update. MemberGone: it has
-	// left the map, and is fenced until it registers again.
-	MemberCame struct{ Member sharding.Member }
-	MemberGone struct{ Member sharding.Member }
-	// MapChanged: records of this type that changed; Full replaces all.
-	MapChanged struct {
-		Revision sharding.Revision
-		Full     bool
-		Records  []protocol.ShardRecord
-		Layout   *layout.Layout // nil unless the type has been doubled
-	}
-	// Covered: the lease covers, until Until, every owned (shard, epoch) granted at or before Revision.
-	Covered struct {
-		Revision sharding.Revision
-		Until    sharding.Instant
-	}
-	// Ordered: StartShard, HandOff, KillShard or ShardHome that the session has let pass.
-	Ordered struct{ Directive protocol.Directive }
 	// ShardStopped: every entity of the shard has ended its Stop, durably, or was killed.
 	ShardStopped struct {
 		Shard sharding.ShardID
@@ -269,35 +97,28 @@ type (
 	}
 	// HomeWanted: a ShardRef was taken; the shard is placed if it has no home.
 	HomeWanted struct{ Shard sharding.ShardID }
-	// LeaderReached: a coordinator may be asked again; the region repeats what it waits for.
-	LeaderReached struct{}
-	// RegionStopped: the region is to end. It stops its shards without handoff, deregisters, and from then on only
-	// routes.
-	RegionStopped struct{}
+	// ShortLeaseRenewed says that Config.ShortLease holds again, after a check has failed. The region holds its replies
+	// back until then.
+	ShortLeaseRenewed struct{}
 	// Forsaken: this node ends, and nobody is left who could take a shard. Whoever waits here for an answer hears at
 	// once that his message was not begun. Nothing ends that.
 	Forsaken struct{}
 )
 
-func (Submitted) event()          {}
-func (Arrived) event()            {}
-func (SenderMovedArrived) event() {}
-func (SenderDoneArrived) event()  {}
-func (PeerClosed) event()         {}
-func (PeerUnreachable) event()    {}
-func (PeerDown) event()           {}
-func (PeerUp) event()             {}
-func (MemberCame) event()         {}
-func (MemberGone) event()         {}
-func (MapChanged) event()         {}
-func (Covered) event()            {}
-func (Ordered) event()            {}
-func (ShardStopped) event()       {}
-func (EffectReady) event()        {}
-func (HomeWanted) event()         {}
-func (LeaderReached) event()      {}
-func (RegionStopped) event()      {}
-func (Forsaken) event()           {}
+func (Ticked) RegionEvent()             {}
+func (Submitted) RegionEvent()          {}
+func (Arrived) RegionEvent()            {}
+func (SenderMovedArrived) RegionEvent() {}
+func (SenderDoneArrived) RegionEvent()  {}
+func (PeerClosed) RegionEvent()         {}
+func (PeerUnreachable) RegionEvent()    {}
+func (PeerDown) RegionEvent()           {}
+func (PeerUp) RegionEvent()             {}
+func (ShardStopped) RegionEvent()       {}
+func (EffectReady) RegionEvent()        {}
+func (HomeWanted) RegionEvent()         {}
+func (ShortLeaseRenewed) RegionEvent()  {}
+func (Forsaken) RegionEvent()           {}
 
 // Commands of a Region. *Transmit and *DeliverLocal are pointers, which the region uses again where it can: see
 // Submit.

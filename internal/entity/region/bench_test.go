@@ -5,6 +5,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -21,16 +22,16 @@ func benchRegion(tb testing.TB, own bool) (*Region, sharding.Instant) {
 		return r, at
 	}
 	rec := recordOfE0(member("b"))
-	r.Step(at, MapChanged{Revision: sharding.Revision{Index: 1}, Records: []protocol.ShardRecord{rec}})
+	r.Step(at, session.MapChanged{Revision: sharding.Revision{Index: 1}, Records: []protocol.ShardRecord{rec}})
 	return r, at
 }
 
 // serveE0 gives "a" the shard of "e0".
 func serveE0(r *Region, at sharding.Instant) []Command {
 	rec := recordOfE0(member("a"))
-	out := r.Step(at, MapChanged{Revision: sharding.Revision{Index: 1}, Records: []protocol.ShardRecord{rec}})
-	out = append(out, r.Step(at, Covered{Revision: sharding.Revision{Index: 1}, Until: at.Add(time.Hour)})...)
-	return append(out, r.Step(at, Ordered{&protocol.StartShard{Type: "t", Shard: rec}})...)
+	out := r.Step(at, session.MapChanged{Revision: sharding.Revision{Index: 1}, Records: []protocol.ShardRecord{rec}})
+	out = append(out, r.Step(at, session.Covered{Revision: sharding.Revision{Index: 1}, Until: at.Add(time.Hour)})...)
+	return append(out, r.Step(at, session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: rec}})...)
 }
 
 func recordOfE0(owner sharding.Member) protocol.ShardRecord {

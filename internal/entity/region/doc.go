@@ -1,9 +1,8 @@
-// Package region holds the two state machines that every node runs. The [Session], one for each node, tracks the
-// leader, the lease and the shard map, and checks the leader's directives. A [Region], one for each type and node,
-// routes and buffers messages, and decides whether a message may start and a reply may leave. It runs no entity code.
-// docs/internals/protocol.md specifies both.
+// Package region holds the state machine that a node runs for each type. A [Region] routes and buffers messages, and
+// decides whether a message may start and a reply may leave. It runs no entity code. The shard map, the lease and the
+// leader's directives come to it from internal/placement/session. docs/internals/protocol.md specifies both.
 //
-// Both are pure: Step(at, event) returns commands, in order. There is no clock, goroutine, context, logger or map order
+// It is pure: Step(at, event) returns commands, in order. There is no clock, goroutine, context, logger or map order
 // in here, and the package must not import adapters or the coordinator.
 //
 // # The path of a message

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
@@ -15,16 +16,16 @@ import (
 func newRestarted(t *testing.T) *splitting {
 	s := newSplitting("a")
 	s.Region = New(Config{Self: member("a"), Type: "t", NumShards: 1, Hosts: true})
-	s.step(MemberCame{member("b")})
+	s.step(session.MemberCame{Member: member("b")})
 	require.Empty(t, append(s.arrive(1, 1), s.arrive(1, 2)...))
 	return s
 }
 
 func TestMessagesForAChildWaitForTheDoubling(t *testing.T) {
 	s, child := newRestarted(t), childIn(protocol.SplitDone)
-	out := s.step(MapChanged{Records: []protocol.ShardRecord{child}, Layout: layout.NewLayout(1, 2, "", nil)})
-	out = append(out, s.step(Ordered{&protocol.StartShard{Type: "t", Shard: child}})...)
-	out = append(out, s.step(Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})...)
+	out := s.step(session.MapChanged{Records: []protocol.ShardRecord{child}, Layout: layout.NewLayout(1, 2, "", nil)})
+	out = append(out, s.step(session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: child}})...)
+	out = append(out, s.step(session.Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})...)
 	assert.Equal(t, []string{"1/1 to 1", "1/2 to 1"}, deliveries(out))
 }
 

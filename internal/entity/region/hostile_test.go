@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/entity/ordering"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -19,7 +20,7 @@ func owner(t *testing.T, shards uint32, members ...string) *Region {
 	t.Helper()
 	r := New(Config{Self: member("a"), Type: "t", NumShards: shards, Hosts: true})
 	for _, m := range members {
-		r.Step(1, MemberCame{member(m)})
+		r.Step(1, session.MemberCame{Member: member(m)})
 	}
 	var records []protocol.ShardRecord
 	for i := range shards {
@@ -32,10 +33,10 @@ func owner(t *testing.T, shards uint32, members ...string) *Region {
 			Chain:   1,
 		})
 	}
-	r.Step(1, MapChanged{Revision: sharding.Revision{Index: 1}, Full: true, Records: records})
-	r.Step(1, Covered{Revision: sharding.Revision{Index: 1}, Until: math.MaxInt64})
+	r.Step(1, session.MapChanged{Revision: sharding.Revision{Index: 1}, Full: true, Records: records})
+	r.Step(1, session.Covered{Revision: sharding.Revision{Index: 1}, Until: math.MaxInt64})
 	for _, rec := range records {
-		r.Step(1, Ordered{&protocol.StartShard{Type: "t", Shard: rec}})
+		r.Step(1, session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: rec}})
 	}
 	require.Len(t, r.Owned(), int(shards))
 	return r
@@ -109,7 +110,7 @@ func TestMadeUpSenders(t *testing.T) {
 	assert.Greater(t, dead, ordering.MaxUnknown)
 	assert.Empty(t, r.peers.closed, "of strangers nothing is kept")
 
-	r.Step(now, MemberCame{member("x")})
+	r.Step(now, session.MemberCame{Member: member("x")})
 	assert.Equal(t, ordering.MaxUnknown-1, r.quota.Usage().Windows)
 	now = now.Add(forgetAfter)
 	r.Step(now, Ticked{})
@@ -145,7 +146,7 @@ func TestSettledSpansAreBounded(t *testing.T) {
 	assert.Equal(t, ordering.MaxRanges-ordering.MaxRangesPerWindow+1, r.quota.Usage().Ranges)
 	claim(0, math.MaxUint64, math.MaxUint64)
 	assert.Len(t, r.shards[0].receiver.Find(member("c")).Settled(), 1)
-	r.Step(3, MemberGone{member("c")})
+	r.Step(3, session.MemberGone{Member: member("c")})
 	r.Step(sharding.Instant(3).Add(forgetAfter), Ticked{})
 	assert.Zero(t, r.quota.Usage().Ranges)
 }
@@ -167,7 +168,7 @@ func TestRefusedNumbersAreForgotten(t *testing.T) {
 			Deadline: 1,
 		}})
 		at = at.Add(2 * time.Millisecond)
-		r.Step(at, Covered{Revision: sharding.Revision{Index: 1}, Until: at.Add(time.Hour)})
+		r.Step(at, session.Covered{Revision: sharding.Revision{Index: 1}, Until: at.Add(time.Hour)})
 		r.Step(at, Arrived{
 			member("c"),
 			&protocol.Deliver{Type: "t", Entity: "e", Epoch: 1, Sender: member("c"), Seq: n + 1},
@@ -191,15 +192,15 @@ func TestManyGrants(t *testing.T) {
 			Chain:   1,
 		})
 	}
-	assert.Equal(t, []Command{RenewNow{}}, r.Step(1, MapChanged{
+	assert.Equal(t, []Command{RenewNow{}}, r.Step(1, session.MapChanged{
 		Revision: sharding.Revision{Index: 1},
 		Records:  records,
 	}))
 	for _, rec := range records {
-		r.Step(1, Ordered{&protocol.StartShard{Type: "t", Shard: rec}})
+		r.Step(1, session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: rec}})
 	}
 	confirmed := 0
-	for _, c := range r.Step(1, Covered{Revision: sharding.Revision{Index: 1}, Until: math.MaxInt64}) {
+	for _, c := range r.Step(1, session.Covered{Revision: sharding.Revision{Index: 1}, Until: math.MaxInt64}) {
 		if c, ok := c.(ToCoordinator); ok {
 			confirmed += len(c.Message.(*protocol.ShardStarted).Shards)
 			assert.Equal(t, 100, confirmed, "in one message")
@@ -224,8 +225,8 @@ func TestOwnedIsToldSeldomOfManyShards(t *testing.T) {
 			Chain:   1,
 		})
 	}
-	r.Step(1, MapChanged{Revision: sharding.Revision{Index: 1}, Records: records})
-	r.Step(1, Covered{Revision: sharding.Revision{Index: 1}, Until: math.MaxInt64})
+	r.Step(1, session.MapChanged{Revision: sharding.Revision{Index: 1}, Records: records})
+	r.Step(1, session.Covered{Revision: sharding.Revision{Index: 1}, Until: math.MaxInt64})
 	told, last := 0, 0
 	note := func(commands []Command) {
 		for _, c := range commands {
@@ -236,14 +237,14 @@ func TestOwnedIsToldSeldomOfManyShards(t *testing.T) {
 		}
 	}
 	for _, rec := range records {
-		note(r.Step(1, Ordered{&protocol.StartShard{Type: "t", Shard: rec}}))
+		note(r.Step(1, session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: rec}}))
 	}
 	assert.Zero(t, told)
 	note(r.Step(sharding.Instant(1).Add(manyEvery), Ticked{}))
 	assert.Equal(t, 1, told)
 	assert.Equal(t, shards, last, "it is told in the end")
 	for _, rec := range records {
-		note(r.Step(2, Ordered{&protocol.KillShard{Type: "t", Shard: rec.Shard, Epoch: 1}}))
+		note(r.Step(2, session.Ordered{Directive: &protocol.KillShard{Type: "t", Shard: rec.Shard, Epoch: 1}}))
 	}
 	assert.Equal(t, 2, told)
 	assert.Zero(t, last, "that nothing is owned any more is told at once")

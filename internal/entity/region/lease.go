@@ -3,6 +3,7 @@ package region
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -41,7 +42,7 @@ func (l *lease) checkShort(sh *shard, now sharding.Instant) bool {
 
 // covered extends the lease, which resumes suspended shards and starts granted ones. With many shards, the running ones
 // are told only after a pause, because each of hundreds of grants brings an acknowledgement.
-func (r *Region) covered(ev Covered) {
+func (r *Region) covered(ev session.Covered) {
 	l := &r.lease
 	if ev.Revision.Index < l.revision || ev.Until <= r.now {
 		return

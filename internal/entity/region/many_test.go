@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -27,10 +28,10 @@ func many(tb testing.TB) (*Region, sharding.Instant, []protocol.ShardRecord) {
 		}
 	}
 	at := sharding.Instant(time.Second)
-	r.Step(at, MapChanged{Revision: sharding.Revision{Index: 1}, Records: records})
-	r.Step(at, Covered{Revision: sharding.Revision{Index: 1}, Until: math.MaxInt64})
+	r.Step(at, session.MapChanged{Revision: sharding.Revision{Index: 1}, Records: records})
+	r.Step(at, session.Covered{Revision: sharding.Revision{Index: 1}, Until: math.MaxInt64})
 	for _, rec := range records {
-		r.Step(at, Ordered{&protocol.StartShard{Type: "t", Shard: rec}})
+		r.Step(at, session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: rec}})
 	}
 	require.Len(tb, r.Owned(), sharding.MaxShards)
 	return r, at, records
@@ -66,7 +67,7 @@ func TestEndOf100kShards(t *testing.T) {
 	}
 	r, at, records := many(t)
 	var n told
-	n.add(r.Step(at, RegionStopped{}))
+	n.add(r.Step(at, session.RegionStopped{}))
 	for i, rec := range records {
 		require.Zero(t, n.stopping, "shard %d is still served", rec.Shard)
 		n.add(r.Step(at, ShardStopped{Shard: rec.Shard, Epoch: 1}))
@@ -86,7 +87,7 @@ func TestEndOf100kShards(t *testing.T) {
 	for i := range records {
 		records[i].Owner, records[i].State = sharding.Member{}, protocol.Unassigned
 	}
-	r.Step(at, MapChanged{Revision: sharding.Revision{Index: 2}, Full: true, Records: records})
+	r.Step(at, session.MapChanged{Revision: sharding.Revision{Index: 2}, Full: true, Records: records})
 	assert.Zero(t, r.owned)
 	at = at.Add(time.Minute)
 	before := n.stopping
@@ -131,7 +132,7 @@ func TestTicksOf100kWaitingShards(t *testing.T) {
 // bring many of them. What is granted starts at once all the same.
 func TestCoverage100kShards(t *testing.T) {
 	r, at, records := many(t)
-	r.Step(at, Ordered{&protocol.KillShard{Type: "t", Shard: 7, Epoch: 1}})
+	r.Step(at, session.Ordered{Directive: &protocol.KillShard{Type: "t", Shard: 7, Epoch: 1}})
 	extended, started := 0, 0
 	step := func(ev Event) {
 		for _, c := range r.Step(at, ev) {
@@ -148,7 +149,7 @@ func TestCoverage100kShards(t *testing.T) {
 	}
 	at = at.Add(time.Second)
 	for rev := uint64(2); rev < 10_002; rev++ {
-		step(Covered{Revision: sharding.Revision{Index: rev}, Until: math.MaxInt64})
+		step(session.Covered{Revision: sharding.Revision{Index: rev}, Until: math.MaxInt64})
 	}
 	assert.Equal(t, 1, extended)
 	at = at.Add(scanInterval(r.cfg.NumShards))
@@ -157,29 +158,29 @@ func TestCoverage100kShards(t *testing.T) {
 	assert.Equal(t, 2, extended, "what came since the last time is told by a tick")
 	rec := records[7]
 	rec.Epoch, rec.Granted = 2, 10_002
-	step(Ordered{&protocol.StartShard{Type: "t", Shard: rec}})
+	step(session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: rec}})
 	assert.Zero(t, started)
-	step(Covered{Revision: sharding.Revision{Index: 10_002}, Until: math.MaxInt64})
+	step(session.Covered{Revision: sharding.Revision{Index: 10_002}, Until: math.MaxInt64})
 	assert.Equal(t, 1, started)
 	assert.Equal(t, 2, extended)
 
 	// A short lease is extended sooner.
-	step(Ordered{&protocol.KillShard{Type: "t", Shard: 7, Epoch: 2}})
+	step(session.Ordered{Directive: &protocol.KillShard{Type: "t", Shard: 7, Epoch: 2}})
 	for i, pause := range []time.Duration{scanInterval(r.cfg.NumShards), time.Second / 10} {
 		at = at.Add(pause)
-		step(Covered{Revision: sharding.Revision{Index: 10_003}, Until: at.Add(time.Second)})
+		step(session.Covered{Revision: sharding.Revision{Index: 10_003}, Until: at.Add(time.Second)})
 		assert.Equal(t, 3+i, extended)
 	}
 }
 
 func BenchmarkShardStoppedOf100k(b *testing.B) {
 	r, at, records := many(b)
-	r.Step(at, RegionStopped{})
+	r.Step(at, session.RegionStopped{})
 	for i := 0; b.Loop(); i++ {
 		if i == len(records)-1 {
 			b.StopTimer()
 			r, at, records = many(b)
-			r.Step(at, RegionStopped{})
+			r.Step(at, session.RegionStopped{})
 			i = 0
 			b.StartTimer()
 		}

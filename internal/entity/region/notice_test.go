@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -14,7 +15,7 @@ import (
 func newMember(name string) *secondOwner {
 	o := &secondOwner{Region: New(Config{Self: member(name), Type: "t", NumShards: 1, Hosts: true})}
 	for _, name := range []string{"z", "s", "a", "b", "c"} {
-		o.step(MemberCame{member(name)})
+		o.step(session.MemberCame{Member: member(name)})
 	}
 	return o
 }
@@ -25,10 +26,10 @@ func (o *secondOwner) see(source, owner string, epoch sharding.Epoch) []Command 
 		State: protocol.Homed, Owner: member(owner), Source: member(source), Epoch: epoch, Granted: uint64(epoch),
 		Chain: 1,
 	}
-	out := o.step(MapChanged{Records: []protocol.ShardRecord{o.home}})
+	out := o.step(session.MapChanged{Records: []protocol.ShardRecord{o.home}})
 	if o.home.Owner == o.cfg.Self {
-		o.step(Ordered{&protocol.StartShard{Type: "t", Shard: o.home, Handed: true}})
-		o.step(Covered{Revision: sharding.Revision{Index: uint64(epoch)}, Until: ms(60_000)})
+		o.step(session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: o.home, Handed: true}})
+		o.step(session.Covered{Revision: sharding.Revision{Index: uint64(epoch)}, Until: ms(60_000)})
 	}
 	return out
 }
@@ -94,7 +95,7 @@ func TestSenderMovedIsConfirmedAtTheOwner(t *testing.T) {
 // The same holds when the sender is the owner. Its number 3 is refused while the shard is between two epochs.
 func TestOwnRouteIsConfirmedAtTheOwner(t *testing.T) {
 	a := newSecondOwner(nil)
-	a.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 2}})
+	a.step(session.Ordered{Directive: &protocol.HandOff{Type: "t", Epoch: 2}})
 	a.step(Submitted{Entity: "y"})
 	a.step(Submitted{Entity: "y"})
 	a.step(Submitted{Entity: "y", Mode: protocol.Ask, Ask: 1, Deadline: ms(1500)})
@@ -103,7 +104,7 @@ func TestOwnRouteIsConfirmedAtTheOwner(t *testing.T) {
 	a.see("a", "a", 3)
 	require.Equal(t, []string{"0/4 to 0"}, deliveries(a.step(Submitted{Entity: "x"})))
 
-	a.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 3}})
+	a.step(session.Ordered{Directive: &protocol.HandOff{Type: "t", Epoch: 3}})
 	a.step(Returned{Epoch: 3, Messages: []*protocol.Deliver{
 		{Type: "t", Sender: member("a"), Entity: "y"}, {Type: "t", Sender: member("a"), Entity: "y"},
 	}})
@@ -115,7 +116,7 @@ func TestOwnRouteIsConfirmedAtTheOwner(t *testing.T) {
 func TestOwnRouteIsConfirmedAtTheSuccessor(t *testing.T) {
 	s := newMember("s")
 	s.see("z", "s", 1)
-	s.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 1}})
+	s.step(session.Ordered{Directive: &protocol.HandOff{Type: "t", Epoch: 1}})
 	for range 3 {
 		s.step(Submitted{Entity: "y"})
 	}
@@ -130,7 +131,9 @@ func TestNoticeThatBypassesASuccessorIsUnconfirmed(t *testing.T) {
 	third := func() Event {
 		return Arrived{member("s"), &protocol.Deliver{Type: "t", Epoch: 2, Sender: member("s"), Seq: 3, Entity: "x"}}
 	}
-	for name, fault := range map[string]Event{"down": PeerDown{member("b")}, "gone": MemberGone{member("b")}} {
+	for name, fault := range map[string]Event{
+		"down": PeerDown{member("b")}, "gone": session.MemberGone{Member: member("b")},
+	} {
 		t.Run(name, func(t *testing.T) {
 			a := newSecondOwner(nil)
 			a.see("a", "b", 3)
@@ -145,7 +148,7 @@ func TestNoticeThatBypassesASuccessorIsUnconfirmed(t *testing.T) {
 		a, c := newSecondOwner(nil), newMember("c")
 		a.see("a", "b", 3)
 		a.step(third())
-		a.step(MemberGone{member("b")})
+		a.step(session.MemberGone{Member: member("b")})
 		a.see("b", "c", 4)
 		c.see("b", "c", 4)
 		c.hear(t, "a", a.step(movedFrom(2)))
@@ -161,7 +164,7 @@ func TestGiveUpStaysUnconfirmed(t *testing.T) {
 			return a.hear(t, "s", giveUp())
 		},
 		"queued": func(t *testing.T, a *secondOwner) []Command {
-			a.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 2}})
+			a.step(session.Ordered{Directive: &protocol.HandOff{Type: "t", Epoch: 2}})
 			a.hear(t, "s", giveUp())
 			return a.see("a", "b", 3)
 		},
@@ -271,12 +274,12 @@ func TestFormerOwnerKeepsNewMessagesForTheNextRoute(t *testing.T) {
 	a := newMember("a")
 	a.see("z", "a", 1)
 	fenced := protocol.ShardRecord{State: protocol.Fenced, Owner: member("b"), Epoch: 2, Granted: 2, Chain: 2}
-	a.step(MapChanged{Records: []protocol.ShardRecord{fenced}})
+	a.step(session.MapChanged{Records: []protocol.ShardRecord{fenced}})
 	a.step(Submitted{Entity: "y"})
 
 	homed := protocol.ShardRecord{State: protocol.Homed, Owner: member("c"), Epoch: 3, Granted: 3, Chain: 3}
 	var sentUnder []sharding.Epoch
-	for _, c := range a.step(MapChanged{Records: []protocol.ShardRecord{homed}}) {
+	for _, c := range a.step(session.MapChanged{Records: []protocol.ShardRecord{homed}}) {
 		if c, is := c.(*Transmit); is && c.Message.FrameKind() == protocol.FrameDeliver {
 			sentUnder = append(sentUnder, c.Message.(*protocol.Deliver).SentUnder())
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/entity/ordering"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -57,7 +58,7 @@ func (sh *shard) generation() protocol.ShardEpoch {
 }
 
 // followRecords applies the records of a map. It ignores those older than what ShardHome or StartShard has told.
-func (r *Region) followRecords(ev MapChanged) {
+func (r *Region) followRecords(ev session.MapChanged) {
 	listed := map[sharding.ShardID]bool{}
 	for _, rec := range ev.Records {
 		sh := r.shard(rec.Shard)

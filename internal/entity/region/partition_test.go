@@ -6,9 +6,17 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
+
+// partitioned is a session.PartitionChanged.
+type partitioned []sharding.Member
+
+func (partitioned) RegionEvent() {}
+
+func (p partitioned) Partitioned() []sharding.Member { return p }
 
 // An ask waits for the failover of an owner without a stream, unless this node is partitioned from that owner.
 func TestAPartitionedNodeRefusesAsksForAnUnreachableOwner(t *testing.T) {
@@ -16,9 +24,9 @@ func TestAPartitionedNodeRefusesAsksForAnUnreachableOwner(t *testing.T) {
 	for down, refusals := range map[Event]int{PeerUnreachable{owner}: 1, PeerDown{owner}: 0} {
 		r := New(Config{Self: self, Type: "t", NumShards: 1, Hosts: true})
 		at := sharding.Instant(time.Second)
-		r.Step(at, MapChanged{Records: []protocol.ShardRecord{{State: protocol.Homed, Owner: owner, Epoch: 1}}})
+		r.Step(at, session.MapChanged{Records: []protocol.ShardRecord{{State: protocol.Homed, Owner: owner, Epoch: 1}}})
 		r.Step(at, down)
-		r.Step(at, partitionChanged{[]sharding.Member{self}})
+		r.Step(at, partitioned{self})
 		r.Submit(at, &Submitted{Mode: protocol.Tell, Entity: "e"}, nil)
 		r.Submit(at, &Submitted{Mode: protocol.Ask, Ask: 7, Entity: "e", Deadline: at.Add(time.Minute)}, nil)
 		for _, c := range r.Step(at.Add(time.Millisecond), Ticked{}) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/entity/ordering"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
@@ -150,24 +151,24 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 	case PeerUp:
 		r.peers.setUnreachable(ev.Peer, false)
 		r.peerUp(ev.Peer)
-	case MemberCame:
+	case session.MemberCame:
 		r.peers.add(ev.Member)
 		r.quota.MemberCame(ev.Member)
-	case MemberGone:
+	case session.MemberGone:
 		r.memberGone(ev.Member)
-	case partitionChanged:
-		r.peers.partitioned = ev.Members
+	case session.PartitionChanged:
+		r.peers.partitioned = ev.Partitioned()
 		for i := range r.shards {
-			r.shards[i].notePartition(ev.Members)
+			r.shards[i].notePartition(ev.Partitioned())
 		}
-	case MapChanged:
+	case session.MapChanged:
 		r.mapChanged(ev)
 		r.releaseEarly()
-	case Covered:
+	case session.Covered:
 		r.covered(ev)
 	case ShortLeaseRenewed:
 		r.shortLeaseRenewed()
-	case Ordered:
+	case session.Ordered:
 		r.ordered(ev.Directive)
 	case Returned:
 		r.returned(ev)
@@ -178,9 +179,9 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 			sh.wanted = !sh.routable()
 			r.requestOwner(sh)
 		}
-	case LeaderReached:
+	case session.LeaderReached:
 		r.repeatReports()
-	case RegionStopped:
+	case session.RegionStopped:
 		r.stopAll()
 	case Forsaken:
 		r.forsaken = true

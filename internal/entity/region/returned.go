@@ -22,7 +22,7 @@ type Returned struct {
 	Messages []*protocol.Deliver
 }
 
-func (Returned) event() {}
+func (Returned) RegionEvent() {}
 
 // mailboxBudget is a Budget that also bounds the mailboxes. A returned message still has its capacity in it, which
 // passes to the region. With any other Budget, the region takes the capacity.

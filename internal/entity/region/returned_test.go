@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -14,19 +15,21 @@ func TestBacklogAheadOfTheMapMayFillTheBuffers(t *testing.T) {
 		budget := NewBudget(10, 0)
 		r := New(Config{Self: member("b"), Type: "t", NumShards: 1, Hosts: true, Budget: budget})
 		step := func(ev Event) []Command { return r.Step(ms(1000), ev) }
-		step(MemberCame{member("a")})
-		step(MemberCame{member("c")})
+		step(session.MemberCame{Member: member("a")})
+		step(session.MemberCame{Member: member("c")})
 		home := protocol.ShardRecord{State: protocol.Homed, Owner: member("a"), Epoch: 1, Granted: 1}
-		step(MapChanged{Records: []protocol.ShardRecord{home}})
+		step(session.MapChanged{Records: []protocol.ShardRecord{home}})
 		for n := range uint64(12) {
 			step(Arrived{member(from), &protocol.Deliver{
 				Type: "t", Epoch: 2, Origin: 1, Hops: 1, Sender: member("a"), Seq: n + 1, Entity: "e",
 			}})
 		}
 		home.Owner, home.Source, home.Epoch, home.Granted = member("b"), member("a"), 2, 2
-		out := step(MapChanged{Records: []protocol.ShardRecord{home}})
-		out = append(out, step(Ordered{&protocol.StartShard{Type: "t", Shard: home, Handed: true}})...)
-		out = append(out, step(Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})...)
+		out := step(session.MapChanged{Records: []protocol.ShardRecord{home}})
+		out = append(out, step(session.Ordered{
+			Directive: &protocol.StartShard{Type: "t", Shard: home, Handed: true},
+		})...)
+		out = append(out, step(session.Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})...)
 		assert.Len(t, deliveries(out), want, "from %s", from)
 		assert.Equal(t, NewBudget(10, 0), budget, "all space is free again")
 	}
@@ -41,14 +44,14 @@ type secondOwner struct {
 func newSecondOwner(budget Budget) *secondOwner {
 	o := &secondOwner{Region: New(Config{Self: member("a"), Type: "t", NumShards: 1, Hosts: true, Budget: budget})}
 	for _, name := range []string{"z", "s", "b"} {
-		o.step(MemberCame{member(name)})
+		o.step(session.MemberCame{Member: member(name)})
 	}
 	o.home = protocol.ShardRecord{
 		State: protocol.Homed, Owner: member("a"), Source: member("z"), Epoch: 2, Granted: 2, Chain: 1,
 	}
-	o.step(MapChanged{Records: []protocol.ShardRecord{o.home}})
-	o.step(Ordered{&protocol.StartShard{Type: "t", Shard: o.home, Handed: true}})
-	o.step(Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})
+	o.step(session.MapChanged{Records: []protocol.ShardRecord{o.home}})
+	o.step(session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: o.home, Handed: true}})
+	o.step(session.Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})
 	return o
 }
 
@@ -65,7 +68,7 @@ func (o *secondOwner) arrive(from string, n uint64, entity string) []Command {
 
 // handOff returns n tells to the entity y. It reports the last number of s, and counts the dead letters.
 func (o *secondOwner) handOff(n int) (last uint64, dead int) {
-	o.step(Ordered{&protocol.HandOff{Type: "t", Epoch: o.home.Epoch}})
+	o.step(session.Ordered{Directive: &protocol.HandOff{Type: "t", Epoch: o.home.Epoch}})
 	ev := Returned{Epoch: o.home.Epoch}
 	for range n {
 		ev.Messages = append(ev.Messages, &protocol.Deliver{Type: "t", Sender: member("s"), Entity: "y"})
@@ -87,7 +90,7 @@ func TestRenumberingReopensNoNumberThatMayStillArrive(t *testing.T) {
 		last uint64
 		dead int
 	}{
-		"the source is gone":               {"z", MemberGone{member("z")}, 3, 1},
+		"the source is gone":               {"z", session.MemberGone{Member: member("z")}, 3, 1},
 		"the sender has lost the source":   {"z", SenderDoneArrived{member("s"), notice}, 3, 1},
 		"the source has refused it":        {"z", SenderDoneArrived{member("z"), notice}, 2, 0},
 		"it was lost on the direct stream": {"s", Ticked{}, 2, 0},
@@ -116,7 +119,7 @@ func TestReturnedMessagesBringTheirCapacity(t *testing.T) {
 		o := newSecondOwner(sharedBudget{budget})
 		o.arrive("s", 1, "y")
 		budget.Take(len("y"), false) // as its mailbox does
-		o.step(Ordered{&protocol.HandOff{Type: "t", Epoch: 2}})
+		o.step(session.Ordered{Directive: &protocol.HandOff{Type: "t", Epoch: 2}})
 		o.step(Returned{Epoch: epoch, Messages: []*protocol.Deliver{{Type: "t", Sender: member("s"), Entity: "y"}}})
 		assert.Equal(t, kept, o.BufferedTells())
 		assert.Equal(t, kept, budget.(*room).messages)

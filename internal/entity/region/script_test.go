@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -20,13 +21,6 @@ import (
 func TestRegionScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/region", func(t *testing.T, path string) {
 		s := &regionScript{}
-		datadriven.RunTest(t, path, s.run)
-	})
-}
-
-func TestSessionScripts(t *testing.T) {
-	datadriven.Walk(t, "testdata/session", func(t *testing.T, path string) {
-		s := &sessionScript{}
 		datadriven.RunTest(t, path, s.run)
 	})
 }
@@ -130,20 +124,20 @@ func (s *regionScript) run(t *testing.T, d *datadriven.TestData) string {
 		s.r = New(Config{Self: a.member("self"), Type: "t", NumShards: 1, Hosts: !a.has("proxy"),
 			Budget: NewBudget(int(a.num("messages")), int(a.num("bytes")))})
 		for _, m := range "abcdefg" { // the map has them; x, y and z are strangers
-			s.r.Step(0, MemberCame{member(string(m))})
+			s.r.Step(0, session.MemberCame{Member: member(string(m))})
 		}
 		s.now = ms(1000)
 		return "ok\n"
 	case "map":
-		ev = MapChanged{
+		ev = session.MapChanged{
 			Revision: sharding.Revision{Index: a.num("rev")},
 			Full:     a.has("full"),
 			Records:  []protocol.ShardRecord{a.record()},
 		}
 	case "map-without":
-		ev = MapChanged{Revision: sharding.Revision{Index: a.num("rev")}, Full: true}
+		ev = session.MapChanged{Revision: sharding.Revision{Index: a.num("rev")}, Full: true}
 	case "home":
-		ev = Ordered{&protocol.ShardHome{Type: "t", Shard: a.record()}}
+		ev = session.Ordered{Directive: &protocol.ShardHome{Type: "t", Shard: a.record()}}
 	case "start":
 		m := &protocol.StartShard{Type: "t", Shard: a.record(), Handed: a.has("handed")}
 		for _, v := range a.list("senders") {
@@ -154,13 +148,13 @@ func (s *regionScript) run(t *testing.T, d *datadriven.TestData) string {
 			}
 			m.Senders = append(m.Senders, protocol.SenderSeq{Sender: member(name), Seq: n})
 		}
-		ev = Ordered{m}
+		ev = session.Ordered{Directive: m}
 	case "handoff":
-		ev = Ordered{&protocol.HandOff{Type: "t", Epoch: sharding.Epoch(a.num("epoch"))}}
+		ev = session.Ordered{Directive: &protocol.HandOff{Type: "t", Epoch: sharding.Epoch(a.num("epoch"))}}
 	case "kill":
-		ev = Ordered{&protocol.KillShard{Type: "t", Epoch: sharding.Epoch(a.num("epoch"))}}
+		ev = session.Ordered{Directive: &protocol.KillShard{Type: "t", Epoch: sharding.Epoch(a.num("epoch"))}}
 	case "covered":
-		ev = Covered{Revision: sharding.Revision{Index: a.num("rev")}, Until: ms(a.num("until"))}
+		ev = session.Covered{Revision: sharding.Revision{Index: a.num("rev")}, Until: ms(a.num("until"))}
 	case "submit":
 		m := Submitted{Entity: a.str("to"), Ask: a.num("ask"), Deadline: ms(a.num("deadline")), Payload: a.payload()}
 		if m.Ask > 0 {
@@ -210,9 +204,9 @@ func (s *regionScript) run(t *testing.T, d *datadriven.TestData) string {
 	case "up":
 		ev = PeerUp{a.member("peer")}
 	case "came":
-		ev = MemberCame{a.member("peer")}
+		ev = session.MemberCame{Member: a.member("peer")}
 	case "gone":
-		ev = MemberGone{a.member("peer")}
+		ev = session.MemberGone{Member: a.member("peer")}
 	case "stopped":
 		ev = ShardStopped{Epoch: sharding.Epoch(a.num("epoch"))}
 	case "effect":
@@ -223,9 +217,9 @@ func (s *regionScript) run(t *testing.T, d *datadriven.TestData) string {
 	case "want":
 		ev = HomeWanted{}
 	case "leader":
-		ev = LeaderReached{}
+		ev = session.LeaderReached{}
 	case "stop":
-		ev = RegionStopped{}
+		ev = session.RegionStopped{}
 	case "tick":
 		ev = Ticked{}
 	case "state":
@@ -235,121 +229,6 @@ func (s *regionScript) run(t *testing.T, d *datadriven.TestData) string {
 		d.Fatalf(t, "unknown command %q", d.Cmd)
 	}
 	return show(s.r.Step(s.now, ev))
-}
-
-type sessionScript struct {
-	s   *Session
-	now sharding.Instant
-}
-
-func cluster(name string) (c sharding.Incarnation) {
-	copy(c[:], name)
-	return c
-}
-
-func (s *sessionScript) run(t *testing.T, d *datadriven.TestData) string {
-	a := args{t, d}
-	if a.has("t") {
-		s.now = ms(a.num("t"))
-	}
-	term := a.num("term")
-	var m protocol.Directive
-	var ev Event
-	switch d.Cmd {
-	case "new":
-		s.s = NewSession(SessionConfig{Self: a.member("self"), Regions: []protocol.RegionInfo{
-			{Type: "t", NumShards: 4, Hosts: true},
-		}, ClusterID: cluster(a.str("cluster"))})
-		s.now = ms(1000)
-		return "ok\n"
-	case "leading":
-		m = &protocol.Leading{Term: term, Active: protocol.Version}
-	case "ack":
-		ack := &protocol.RegisterAck{Term: term, ClusterID: cluster(a.str("cluster")), LeaseTTL: int64(a.num("ttl")),
-			Start: a.num("start")}
-		if code := a.str("refused"); code != "" {
-			ack.Refused = []protocol.Refusal{{Type: "t", Code: code}}
-		}
-		m = ack
-	case "lease":
-		m = &protocol.LeaseAck{Term: term, Seq: a.num("seq"), SentAt: ms(a.num("sent")), Revision: sharding.Revision{
-			Term:  term,
-			Index: a.num("rev"),
-		}, TTL: int64(a.num("ttl")), Active: protocol.Version}
-	case "map":
-		u := &protocol.ShardMapUpdate{
-			Term: term,
-			From: sharding.Revision{Index: a.num("since")},
-			To:   sharding.Revision{Term: term, Index: a.num("rev")},
-			Full: a.has("full"),
-		}
-		if a.has("owner") || a.has("epoch") {
-			r := a.record()
-			r.Shard = sharding.ShardID(a.num("shard"))
-			u.Types = []protocol.TypeDelta{{Type: "t", NumShards: 4, Shards: []protocol.ShardRecord{r}}}
-		}
-		for _, v := range a.list("members") {
-			u.Members = append(u.Members, protocol.MemberRecord{Member: member(v)})
-		}
-		for _, v := range a.list("gone") {
-			u.Gone = append(u.Gone, member(v))
-		}
-		m = u
-	case "handoff":
-		m = &protocol.HandOff{Term: term, Type: "t", Epoch: sharding.Epoch(a.num("epoch"))}
-	case "kill":
-		m = &protocol.KillShard{Term: term, Type: "t", Epoch: sharding.Epoch(a.num("epoch"))}
-	case "home":
-		m = &protocol.ShardHome{Term: term, Type: "t", Shard: a.record()}
-	case "start":
-		m = &protocol.StartShard{Term: term, Type: "t", Shard: a.record()}
-	case "hint":
-		ev = LeaderHinted{Leader: a.member("leader"), Term: term}
-	case "membership":
-		ev = MembershipChanged{}
-	case "load":
-		cpu := a.num("cpu")
-		ev = LoadMeasured{protocol.NodeLoad{CPU: &cpu}}
-	case "count":
-		ev = StoreCounted{protocol.StoreCount{Start: a.num("start"), Records: a.num("records")}}
-	case "owned":
-		o := OwnedReported{}
-		if e := a.num("epoch"); e > 0 {
-			o.Owned = []protocol.TypeShards{{Type: "t", Shards: []protocol.ShardEpoch{{Epoch: sharding.Epoch(e)}}}}
-		}
-		ev = o
-	case "renew":
-		ev = RenewRequested{}
-	case "stop":
-		ev = StopRequested{Drain: a.has("drain")}
-	case "tick":
-		ev = Ticked{}
-	case "state":
-		leader, term := s.s.Leader()
-		var b strings.Builder
-		fmt.Fprintf(
-			&b,
-			"leader %s in term %d, revision %s, registered %v, types %v\n",
-			name(leader),
-			term,
-			s.s.Revision(),
-			s.s.Registered(),
-			s.s.Types(),
-		)
-		for r := range s.s.Map("t") {
-			fmt.Fprintf(&b, "  shard %d of %d: %s\n", r.Shard, s.s.NumShards("t"), record(r))
-		}
-		for _, r := range s.s.Members() {
-			fmt.Fprintf(&b, "  member %s\n", name(r.Member))
-		}
-		return b.String()
-	default:
-		d.Fatalf(t, "unknown command %q", d.Cmd)
-	}
-	if m != nil {
-		ev = DirectiveReceived{From: a.member("from"), Coordinator: !a.has("no-coordinator"), Message: m}
-	}
-	return show(s.s.Step(s.now, ev))
 }
 
 func name(m sharding.Member) string {
@@ -365,17 +244,6 @@ func gens(g []protocol.ShardEpoch) string {
 		s = append(s, fmt.Sprintf("%d@%d", e.Shard, e.Epoch))
 	}
 	return "[" + strings.Join(s, " ") + "]"
-}
-
-func record(r protocol.ShardRecord) string {
-	return fmt.Sprintf("%d@%d %s owner %s granted %d", r.Shard, r.Epoch, r.State, name(r.Owner), r.Granted)
-}
-
-func counted(c *protocol.StoreCount) string {
-	if c == nil {
-		return ""
-	}
-	return fmt.Sprintf(" count %d/%d", c.Start, c.Records)
 }
 
 func since(t sharding.Instant) string { return time.Duration(t).String() }
@@ -400,16 +268,8 @@ func message(m protocol.Message) string {
 		return fmt.Sprintf("SenderMoved %d-%d epoch %d", m.From, m.Seq, m.Epoch)
 	case *protocol.SenderDone:
 		return fmt.Sprintf("SenderDone %s %d-%d epoch %d", name(m.Sender), m.From, m.Seq, m.Epoch)
-	case *protocol.Register:
-		return fmt.Sprintf("Register applied %s owned %v", m.Applied, m.Owned) + counted(m.Count)
-	case *protocol.Renew:
-		s := fmt.Sprintf("Renew %d sent %s applied %s", m.Seq, since(m.SentAt), m.Applied)
-		if m.Load != nil {
-			s += fmt.Sprintf(" cpu %d", *m.Load.CPU)
-		}
-		return s + counted(m.Count)
 	case *protocol.Stopping:
-		return fmt.Sprintf("Stopping %v drain %v", m.Types, m.Drain) + counted(m.Count)
+		return fmt.Sprintf("Stopping %v drain %v", m.Types, m.Drain)
 	case *protocol.GetShardHome:
 		return fmt.Sprintf("GetShardHome %v", m.Shards)
 	case *protocol.HandOffComplete:
@@ -463,49 +323,9 @@ func show(commands []Command) string {
 			b.WriteString("renew now\n")
 		case OwnedChanged:
 			fmt.Fprintf(&b, "owned %s\n", gens(c.Shards))
-		case SendLeader:
-			fmt.Fprintf(&b, "leader %s: %s\n", name(c.To), message(c.Message))
-		case ToRegion:
-			fmt.Fprintf(&b, "region %s: %s\n", c.Type, event(c.Event))
-		case DropDirective:
-			fmt.Fprintf(&b, "drop %d from %s, term %d: %s\n", c.Kind, name(c.From), c.Term, c.Reason)
-		case MapAdvanced:
-			fmt.Fprintf(&b, "map at %s\n", c.Revision)
-		case RegionRefused:
-			fmt.Fprintf(&b, "refused %s: %s\n", c.Refusal.Type, c.Refusal.Code)
-		case LeaderChanged:
-			fmt.Fprintf(&b, "following %s in term %d\n", name(c.Leader), c.Term)
-		case Registered:
-			fmt.Fprintf(
-				&b, "registered with %s in term %d\n", strings.TrimRight(string(c.ClusterID[:]), "\x00"), c.Term,
-			)
-		case BeginStore:
-			fmt.Fprintf(&b, "the store begins under %d\n", c.Start)
-		case Drained:
-			b.WriteString("drained\n")
 		default:
 			fmt.Fprintf(&b, "%T\n", c)
 		}
 	}
 	return b.String()
-}
-
-func event(ev Event) string {
-	switch ev := ev.(type) {
-	case MapChanged:
-		s := fmt.Sprintf("map %s full %v", ev.Revision, ev.Full)
-		for _, r := range ev.Records {
-			s += "; " + record(r)
-		}
-		return s
-	case Covered:
-		return fmt.Sprintf("covered to %s until %s", ev.Revision, since(ev.Until))
-	case Ordered:
-		return fmt.Sprintf("ordered %T", ev.Directive)
-	case MemberCame:
-		return "came " + name(ev.Member)
-	case MemberGone:
-		return "gone " + name(ev.Member)
-	}
-	return fmt.Sprintf("%T", ev)
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/entity/ordering"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
@@ -34,9 +35,9 @@ type SplitLocal struct {
 	State protocol.SplitState
 }
 
-func (SenderSplitArrived) event() {}
-func (LayoutLocal) command()      {}
-func (SplitLocal) command()       {}
+func (SenderSplitArrived) RegionEvent() {}
+func (LayoutLocal) command()            {}
+func (SplitLocal) command()             {}
 
 // splits is what a region knows of the doubling of its type.
 type splits struct {
@@ -53,7 +54,7 @@ func (r *Region) Layout() *layout.Layout { return r.splits.layout }
 
 // mapChanged follows the map. The records come before the layout, so that a child whose attempt was aborted here has
 // been killed by the time that it stops being an alias.
-func (r *Region) mapChanged(ev MapChanged) {
+func (r *Region) mapChanged(ev session.MapChanged) {
 	r.splits.mapped = true
 	next := ev.Layout
 	if next == nil || next == r.splits.layout || !layout.Reaches(r.cfg.NumShards, next.Count()) {

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/sharding"
@@ -24,16 +25,16 @@ func newSplitting(self string) *splitting {
 	for i := 0; s.departing == "" || sharding.ShardOf(s.departing, 2) != 1; i++ {
 		s.departing = fmt.Sprint("e", i)
 	}
-	s.step(MemberCame{member("a")})
-	s.step(MemberCame{member("b")})
+	s.step(session.MemberCame{Member: member("a")})
+	s.step(session.MemberCame{Member: member("b")})
 	parent := protocol.ShardRecord{State: protocol.Homed, Owner: member("a"), Epoch: 1, Granted: 1}
 	s.layout = layout.NewLayout(1, 2, "", func(sharding.ShardID) bool { return true })
 	records := []protocol.ShardRecord{parent, childIn(protocol.SplitFilling)}
-	s.step(MapChanged{Records: records, Layout: s.layout})
+	s.step(session.MapChanged{Records: records, Layout: s.layout})
 	for _, r := range records {
-		s.step(Ordered{&protocol.StartShard{Type: "t", Shard: r}})
+		s.step(session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: r}})
 	}
-	s.step(Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})
+	s.step(session.Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})
 	return s
 }
 
@@ -49,7 +50,7 @@ func (s *splitting) advance(to protocol.SplitState) []Command {
 	if s.layout.HasAliases() {
 		s.layout = layout.NewLayout(1, 2, "", nil)
 	}
-	return s.step(MapChanged{Records: []protocol.ShardRecord{childIn(to)}, Layout: s.layout})
+	return s.step(session.MapChanged{Records: []protocol.ShardRecord{childIn(to)}, Layout: s.layout})
 }
 
 // arrive brings a tell of node b for the departing entity.
@@ -127,45 +128,13 @@ func TestSplitBeforeTheFirstMap(t *testing.T) {
 	} {
 		s := newSplitting("a")
 		s.Region = New(Config{Self: member("a"), Type: "t", NumShards: 2, Hosts: true})
-		s.step(MemberCame{member("b")})
+		s.step(session.MemberCame{Member: member("b")})
 		out := append(s.arrive(0, 1), s.step(Submitted{Entity: s.departing})...)
 		for _, r := range records {
-			out = append(out, s.step(Ordered{&protocol.StartShard{Type: "t", Shard: r}})...)
+			out = append(out, s.step(session.Ordered{Directive: &protocol.StartShard{Type: "t", Shard: r}})...)
 		}
-		out = append(out, s.step(MapChanged{Records: records, Layout: layout})...)
-		out = append(out, s.step(Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})...)
+		out = append(out, s.step(session.MapChanged{Records: records, Layout: layout})...)
+		out = append(out, s.step(session.Covered{Revision: sharding.Revision{Index: 2}, Until: ms(60_000)})...)
 		assert.Equal(t, want, deliveries(out))
 	}
-}
-
-func TestLayoutFollowsASwitchThatIsUndone(t *testing.T) {
-	m := &typeMap{numShards: 2, records: newPages(2)}
-	for _, state := range []protocol.SplitState{protocol.SplitSwitched, protocol.SplitNone, protocol.SplitSwitched} {
-		d := protocol.TypeDelta{Initial: 1, NumShards: 2, Doubling: true}
-		d.Shards = append(d.Shards, childIn(state))
-		m.records.set(1, d.Shards[0])
-		assert.True(t, m.followLayout(d))
-		assert.Equal(t, state == protocol.SplitNone, m.layout.IsAlias(1))
-		assert.False(t, m.followLayout(d))
-	}
-}
-
-// Without a map, a region routes by the configured number of shards. The home of a shard that has been split since
-// would make it send the child's messages to the parent.
-func TestHomeBeforeTheFirstMapIsIgnored(t *testing.T) {
-	s := NewSession(SessionConfig{Self: member("a"), Regions: []protocol.RegionInfo{{Type: "t", NumShards: 1}}})
-	say := func(m protocol.Directive) []Command {
-		return s.Step(1, DirectiveReceived{From: member("l"), Coordinator: true, Message: m})
-	}
-	home := &protocol.ShardHome{
-		Term: 1, Type: "t", Shard: protocol.ShardRecord{Owner: member("b"), Epoch: 1, State: protocol.Homed},
-	}
-	say(&protocol.Leading{Term: 1, Active: protocol.Version})
-	require.Empty(t, say(home))
-
-	say(&protocol.ShardMapUpdate{
-		Term: 1, Full: true, To: sharding.Revision{Term: 1, Index: 5},
-		Types: []protocol.TypeDelta{{Type: "t", NumShards: 1}},
-	})
-	require.Equal(t, []Command{ToRegion{Type: "t", Event: Ordered{Directive: home}}}, say(home))
 }

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -103,7 +104,7 @@ func newWorld(t tester, draw func(int) int, faults bool, limit int, off Mutation
 	}
 	for _, n := range w.nodes {
 		for j, m := range w.nodes {
-			n.r.Step(w.now, MemberCame{m.self})
+			n.r.Step(w.now, session.MemberCame{Member: m.self})
 			if m != n { // nobody has met anybody
 				n.down[j] = true
 				n.r.Step(w.now, PeerDown{m.self})
@@ -220,7 +221,7 @@ func (w *world) leased(n *wnode, what string) {
 
 // renew extends a node's lease as of now.
 func (w *world) renew(n *wnode) {
-	n.control = append(n.control, Covered{Revision: sharding.Revision{Index: w.index}, Until: w.now.Add(w.ttl)})
+	n.control = append(n.control, session.Covered{Revision: sharding.Revision{Index: w.index}, Until: w.now.Add(w.ttl)})
 }
 
 // abort gives a moving shard back to its owner under a new epoch.
@@ -261,7 +262,7 @@ func (w *world) deliver(n *wnode, c *DeliverLocal) {
 
 func (w *world) publish(s sharding.ShardID) {
 	for _, n := range w.nodes {
-		n.control = append(n.control, MapChanged{
+		n.control = append(n.control, session.MapChanged{
 			Revision: sharding.Revision{Index: w.index},
 			Records:  []protocol.ShardRecord{w.homes[s]},
 		})
@@ -282,8 +283,8 @@ func (w *world) grant(s sharding.ShardID, to int, source sharding.Member, handed
 	}
 	w.publish(s)
 	n := w.nodes[to]
-	n.control = append(n.control, Ordered{
-		&protocol.StartShard{Type: "t", Shard: *h, Senders: senders, Handed: handed},
+	n.control = append(n.control, session.Ordered{
+		Directive: &protocol.StartShard{Type: "t", Shard: *h, Senders: senders, Handed: handed},
 	})
 }
 
@@ -308,8 +309,8 @@ func (w *world) move(s sharding.ShardID, to int) {
 	h := &w.homes[s]
 	if h.State == protocol.Moving && h.Epoch > 0 { // an order repeated
 		from := int(h.Owner.Node[0] - 'a')
-		w.nodes[from].control = append(w.nodes[from].control, Ordered{
-			&protocol.HandOff{Type: "t", Shard: s, Epoch: h.Epoch},
+		w.nodes[from].control = append(w.nodes[from].control, session.Ordered{
+			Directive: &protocol.HandOff{Type: "t", Shard: s, Epoch: h.Epoch},
 		})
 		return
 	}
@@ -321,8 +322,8 @@ func (w *world) move(s sharding.ShardID, to int) {
 	h.State, h.Target = protocol.Moving, w.nodes[to].self
 	w.moving[s] = to
 	w.publish(s)
-	w.nodes[from].control = append(w.nodes[from].control, Ordered{
-		&protocol.HandOff{Type: "t", Shard: s, Epoch: h.Epoch},
+	w.nodes[from].control = append(w.nodes[from].control, session.Ordered{
+		Directive: &protocol.HandOff{Type: "t", Shard: s, Epoch: h.Epoch},
 	})
 }
 
@@ -364,7 +365,7 @@ func (w *world) obey(n *wnode) bool {
 	}
 	ev := n.control[0]
 	n.control = n.control[1:]
-	if c, ok := ev.(Covered); ok {
+	if c, ok := ev.(session.Covered); ok {
 		n.until = max(n.until, c.Until)
 	}
 	w.step(n, ev)

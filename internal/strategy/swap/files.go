@@ -11,8 +11,8 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -202,7 +202,7 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 
 // announce tells the leader what this node's files say of a type.
 func (w *files) announce(f *filed) {
-	w.s.cluster.Filed(region.StrategyFiled{
+	w.s.cluster.Filed(session.StrategyFiled{
 		Type: f.typ(), Strategy: f.spec, Findings: PolicyOf(f.entry), Rejection: f.rejection,
 	})
 }

@@ -22,8 +22,8 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/registry"
@@ -159,7 +159,7 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 	if n == 1 {
 		w.found()
 	}
-	filed := region.StrategyFiled{Strategy: spec, Findings: PolicyOf(cfg.Types[0])}
+	filed := session.StrategyFiled{Strategy: spec, Findings: PolicyOf(cfg.Types[0])}
 	w.step(coordinator.Received{From: r.self, Message: registration(filed)})
 	return r, nil
 }
@@ -179,7 +179,7 @@ func (w *town) found() {
 	}}})
 }
 
-func registration(f region.StrategyFiled) *protocol.Register {
+func registration(f session.StrategyFiled) *protocol.Register {
 	return &protocol.Register{Info: protocol.NodeInfo{MaxWire: protocol.Version}, Regions: []protocol.RegionInfo{
 		{Type: "ledger", NumShards: 8, Hosts: true, Strategy: f.Strategy, Findings: f.Findings, Rejection: f.Rejection},
 	}}
@@ -242,7 +242,7 @@ func (r *resident) Stopping() bool   { return false }
 func (r *resident) Registered() bool { return true }
 func (r *resident) Activated() bool  { return !r.town.upgrading.Load() }
 
-func (r *resident) Filed(filed region.StrategyFiled) {
+func (r *resident) Filed(filed session.StrategyFiled) {
 	r.town.mu.Lock()
 	defer r.town.mu.Unlock()
 	r.town.step(coordinator.Received{From: r.self, Message: registration(filed)})

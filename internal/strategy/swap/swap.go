@@ -30,8 +30,8 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/strategy/modules"
 	"github.com/droverhq/drover/internal/strategy/registry"
 	"github.com/droverhq/drover/internal/strategy/runner"
@@ -48,7 +48,7 @@ type Cluster interface {
 	// Activated says that the newest cluster version is active, so no node can return to an earlier release.
 	Activated() bool
 	// Filed tells the leader what this node's files say of a type's strategy.
-	Filed(region.StrategyFiled)
+	Filed(session.StrategyFiled)
 	// AskLeader makes a call to the node that leads, which may be this one, and waits out an election. A failure that
 	// the same call would meet again is a *LastingError, or a *problem.Error that says so by its kind.
 	AskLeader(ctx context.Context, method string, body []byte) ([]byte, error)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/commitgate"
 	"github.com/droverhq/drover/internal/storage/replication"
@@ -88,13 +88,13 @@ func (r *replica) fail() {
 }
 
 // follow passes on what the session has made of the map.
-func (r *replica) follow(c region.Command) {
+func (r *replica) follow(c session.Command) {
 	switch c := c.(type) {
-	case region.ToRegion:
-		if ev, is := c.Event.(region.MapChanged); is && c.Type == r.p.w.keeps() {
+	case session.ToRegion:
+		if ev, is := c.Event.(session.MapChanged); is && c.Type == r.p.w.keeps() {
 			r.step(replication.MapChanged{Type: c.Type, Shards: r.p.session.NumShards(c.Type), Records: ev.Records})
 		}
-	case region.MapAdvanced:
+	case session.MapAdvanced:
 		r.step(replication.MapAdvanced{Revision: c.Revision.Index, Members: r.p.session.Members()})
 	}
 }

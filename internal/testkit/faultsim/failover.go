@@ -7,6 +7,7 @@ import (
 	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/lease"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -61,18 +62,18 @@ func (p *process) seeVoters() {
 }
 
 // follow takes a command of the session.
-func (l *shortLease) follow(c region.Command) {
+func (l *shortLease) follow(c session.Command) {
 	p := l.p
 	switch c := c.(type) {
-	case region.MapAdvanced:
+	case session.MapAdvanced:
 		l.afterRegion(func() { l.holder.Applied(c.Revision.Index) })
 		l.voter.Forget(p.now(), c.Revision.Index, p.session.Members())
-	case region.AdoptLeaseVoters:
+	case session.AdoptLeaseVoters:
 		if l.ttl = 0; len(c.Voters.Members) > 0 {
 			l.ttl = p.session.Authority().TTL
 		}
 		l.afterRegion(func() { l.holder.Adopt(p.now(), c.Voters, c.Members) })
-	case region.RevokeLease:
+	case session.RevokeLease:
 		l.revoke(c.Request)
 	}
 }
@@ -130,7 +131,7 @@ func (l *shortLease) tick() {
 			l.send(p.w.member(voter), *ping)
 		}
 		if l.holder.Starved(p.now()) {
-			p.stepSession(region.ShortLeaseStarved{Version: l.holder.Voters().Version})
+			p.stepSession(session.ShortLeaseStarved{Version: l.holder.Voters().Version})
 		}
 	}
 	l.ticks++

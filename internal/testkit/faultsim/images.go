@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
@@ -133,7 +133,7 @@ func (p *process) tellCount() {
 	}
 	count := p.store.count
 	p.counted = &count
-	for _, c := range p.session.Step(p.now(), region.StoreCounted{Count: count}) {
+	for _, c := range p.session.Step(p.now(), session.StoreCounted{Count: count}) {
 		p.w.logCommand("session", p, c)
 		p.sessionCommand(c)
 	}

@@ -3,13 +3,13 @@ package faultsim
 import (
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
 
-func stopRequest(drain bool) region.Event { return region.StopRequested{Drain: drain} }
+func stopRequest(drain bool) session.Event { return session.StopRequested{Drain: drain} }
 
 // createCluster asks the leader to make the first entry, until there is one.
 func (w *world) createCluster() {

@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/health"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/replication"
 	"github.com/droverhq/drover/sharding"
@@ -59,7 +60,7 @@ type process struct {
 	reads    uint8 // newest version that its release reads
 	deferred []event
 
-	session   *region.Session
+	session   *session.Session
 	following sharding.Member // the leader, by the session
 	regions   []*host
 	machine   *coordinator.Machine // nil on a node without raft server
@@ -157,9 +158,9 @@ func (w *world) start(n *node) *process {
 		p.store, p.renewed = n.store, map[uint64]map[ShardKey]*written{}
 		info.Store = n.store.id
 	}
-	conf := region.SessionConfig{
+	conf := session.Config{
 		Self: p.self, Info: info, Supersedes: slices.Clone(n.former), ClusterID: n.cluster,
-		RegisterEvery: 2 * time.Second, Off: w.opts.Region,
+		RegisterEvery: 2 * time.Second,
 	}
 	if w.opts.failover {
 		p.short = newShortLease(p)
@@ -200,7 +201,7 @@ func (w *world) start(n *node) *process {
 	if p.store != nil {
 		conf.Seen = p.store.roster.Revision
 	}
-	p.session = region.NewSession(conf)
+	p.session = session.New(conf)
 	if w.opts.Copy {
 		p.replica = newReplica(p)
 	}
@@ -294,7 +295,7 @@ func (p *process) tickMachine() {
 }
 
 func (p *process) tickSession() {
-	p.stepSession(region.Ticked{})
+	p.stepSession(session.Ticked{})
 	p.after(48*time.Millisecond, p.tickSession)
 }
 
@@ -315,7 +316,7 @@ func (p *process) measureLoad() {
 		}
 		load.Metrics = append(load.Metrics, metric)
 	}
-	p.stepSession(region.LoadMeasured{Load: load})
+	p.stepSession(session.LoadMeasured{Load: load})
 	p.after(time.Second, p.measureLoad)
 }
 
@@ -357,7 +358,7 @@ func (p *process) receive(from *process, c class, m protocol.Message) {
 func (p *process) control(from sharding.Member, m protocol.Message) {
 	if d, ok := m.(protocol.Directive); ok {
 		sender := p.w.member(from)
-		p.stepSession(region.DirectiveReceived{From: from, Coordinator: sender.node.server, Message: d})
+		p.stepSession(session.DirectiveReceived{From: from, Coordinator: sender.node.server, Message: d})
 		return
 	}
 	if p.machine != nil {
@@ -414,18 +415,18 @@ func (p *process) peerUp(m sharding.Member) {
 }
 
 func (p *process) leaderHinted(m sharding.Member, term uint64) {
-	p.later(3*time.Millisecond, func() { p.stepSession(region.LeaderHinted{Leader: m, Term: term}) })
+	p.later(3*time.Millisecond, func() { p.stepSession(session.LeaderHinted{Leader: m, Term: term}) })
 }
 
 // stepSession feeds the session and does what it asks.
-func (p *process) stepSession(ev region.Event) {
+func (p *process) stepSession(ev session.Event) {
 	p.sessionLane.post(func() {
 		w := p.w
 		w.steps++
 		p.tellCount()
 		commands := p.session.Step(p.now(), ev)
 		w.logStep("session", p, ev, len(commands))
-		if d, ok := ev.(region.DirectiveReceived); ok {
+		if d, ok := ev.(session.DirectiveReceived); ok {
 			w.judged(p, d, commands)
 		}
 		for _, c := range commands {
@@ -435,7 +436,7 @@ func (p *process) stepSession(ev region.Event) {
 	})
 }
 
-func (p *process) sessionCommand(c region.Command) {
+func (p *process) sessionCommand(c session.Command) {
 	if p.replica != nil {
 		p.replica.follow(c)
 	}
@@ -443,37 +444,37 @@ func (p *process) sessionCommand(c region.Command) {
 		p.short.follow(c)
 	}
 	switch c := c.(type) {
-	case region.SendLeader:
+	case session.SendLeader:
 		if r, ok := c.Message.(*protocol.Renew); ok && p.store != nil {
 			p.renewed[r.Seq], p.renewal = maps.Clone(p.store.rows), r
 		}
 		p.sendControl(c.To, c.Message)
-	case region.BeginStore:
+	case session.BeginStore:
 		p.later(5*time.Millisecond, func() {
 			p.store.count.Start = max(p.store.count.Start, c.Start)
-			p.stepSession(region.Ticked{})
+			p.stepSession(session.Ticked{})
 		})
-	case region.ToRegion:
+	case session.ToRegion:
 		for _, h := range p.regions {
 			if c.Type == "" || c.Type == h.conf.Type {
 				h.step(c.Event)
 			}
 		}
-	case region.MapAdvanced:
+	case session.MapAdvanced:
 		p.w.observe(Advanced{Member: p.self, Revision: c.Revision})
-	case region.WorkersChanged:
+	case session.WorkersChanged:
 		p.wakeWorkers(c)
-	case region.LeaderChanged:
+	case session.LeaderChanged:
 		p.following = c.Leader
-	case region.Registered:
+	case session.Registered:
 		p.node.cluster, p.isOld = c.ClusterID, false
 		if p.store != nil {
 			p.store.isImage = false
 		}
-	case region.Drained:
+	case session.Drained:
 		p.w.logf("life", p, "drained")
 		p.w.stopped(p)
-	case region.RegionRefused:
+	case session.RegionRefused:
 		if p.refused(c.Refusal) {
 			return
 		}
@@ -493,7 +494,7 @@ func (h *host) step(ev region.Event) {
 		h.introduce(ev)
 		commands := h.stepRegion(ev)
 		w.logStep(string(h.conf.Type), p, ev, len(commands))
-		if o, ok := ev.(region.Ordered); ok {
+		if o, ok := ev.(session.Ordered); ok {
 			if d, ok := o.Directive.(*protocol.HandOff); ok {
 				h.handOffTaken(d, commands)
 			}
@@ -517,12 +518,12 @@ func (h *host) introduce(ev region.Event) {
 		h.away[ev.Peer] = true
 	case region.PeerUnreachable:
 		h.away[ev.Peer] = true
-	case region.MemberGone:
+	case session.MemberGone:
 		delete(h.met, ev.Member)
-	case region.MemberCame:
+	case session.MemberCame:
 		delete(h.met, ev.Member)
 		m = ev.Member
-	case region.Ordered:
+	case session.Ordered:
 		if home, ok := ev.Directive.(*protocol.ShardHome); ok {
 			m = home.Shard.Owner
 		}
@@ -586,7 +587,7 @@ func (h *host) command(c region.Command) {
 			p.sendControl(p.following, h.proxy.complete(c.Message))
 		}
 	case region.RenewNow:
-		p.stepSession(region.RenewRequested{})
+		p.stepSession(session.RenewRequested{})
 	case region.OwnedChanged:
 		h.owned = append(h.owned[:0:0], c.Shards...)
 		p.reportOwned()
@@ -600,7 +601,7 @@ func (p *process) reportOwned() {
 			all = append(all, protocol.TypeShards{Type: h.conf.Type, Shards: h.owned})
 		}
 	}
-	p.stepSession(region.OwnedReported{Owned: all})
+	p.stepSession(session.OwnedReported{Owned: all})
 }
 
 // transmit sends a data frame.

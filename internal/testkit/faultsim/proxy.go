@@ -8,6 +8,7 @@ import (
 	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/proxy/idle"
 	"github.com/droverhq/drover/sharding"
@@ -147,7 +148,7 @@ func (x *hostProxy) nextExchange() {
 
 // intercept answers AskIdle, as the data plane does, and reports whether the event was that.
 func (x *hostProxy) intercept(ev region.Event) bool {
-	ordered, _ := ev.(region.Ordered)
+	ordered, _ := ev.(session.Ordered)
 	ask, is := ordered.Directive.(*protocol.AskIdle)
 	if !is || x == nil {
 		return false

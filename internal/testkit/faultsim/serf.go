@@ -3,8 +3,8 @@ package faultsim
 import (
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -25,7 +25,7 @@ func (w *world) hint(to *process, m sharding.Member, s coordinator.MemberStatus,
 				to.seen[m] = s
 				to.stepMachine(coordinator.MemberSeen{Member: m, Status: s})
 			}
-			to.stepSession(region.MembershipChanged{})
+			to.stepSession(session.MembershipChanged{})
 		})
 	}
 }

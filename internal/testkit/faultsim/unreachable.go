@@ -45,7 +45,7 @@ func (p *process) noteUnreachable() {
 // leaves on a new stream is not the region's any more: the data plane ends it after the next round of probes.
 func (c *client) demandRefusal(k ShardKey, ask uint64) {
 	p := c.p
-	home := func() sharding.Member { return p.session.Home(k.Type, k.Shard).Owner }
+	home := func() sharding.Member { return p.session.Record(k.Type, k.Shard).Owner }
 	owner, changes := home(), p.unreachableChanges
 	if !slices.Contains(p.unreachable, owner) || slices.Contains(p.relinked, owner) {
 		return

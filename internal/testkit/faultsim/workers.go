@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
@@ -237,7 +237,7 @@ func (w *world) workersAnswered(a coordinator.WorkersAnswered) {
 }
 
 // wakeWorkers ends the waits on a node whose map has changed.
-func (p *process) wakeWorkers(c region.WorkersChanged) {
+func (p *process) wakeWorkers(c session.WorkersChanged) {
 	for _, k := range p.w.workers.all {
 		for _, id := range c.Changed {
 			if id == k.member.Incarnation && k.wait.Node == p.node.slot && k.wait.After < c.Revision {

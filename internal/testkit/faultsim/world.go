@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/layout"
 	"github.com/droverhq/drover/internal/storage/replication"
@@ -492,7 +493,7 @@ func (w *world) logStep(what string, p *process, ev any, commands int) {
 	}
 	if commands == 0 {
 		switch ev.(type) {
-		case coordinator.Ticked, region.Ticked:
+		case coordinator.Ticked, session.Ticked, region.Ticked:
 			return
 		}
 	}
@@ -672,14 +673,14 @@ func (w *world) viewPins(s *metadata.State) map[ShardKey]sharding.NodeID {
 }
 
 // judged tells what a session made of a directive.
-func (w *world) judged(p *process, d region.DirectiveReceived, commands []region.Command) {
+func (w *world) judged(p *process, d session.DirectiveReceived, commands []session.Command) {
 	f := Judged{
 		Member: p.self, From: d.From, Coordinator: d.Coordinator, Term: d.Message.DirectiveTerm(),
 		Kind:   d.Message.FrameKind(),
 		Leader: w.leaderOf(d.Message.DirectiveTerm()),
 	}
 	for _, c := range commands {
-		if _, dropped := c.(region.DropDirective); !dropped {
+		if _, dropped := c.(session.DropDirective); !dropped {
 			f.Effects++
 		}
 	}

@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ import (
 func TestSessionFollowsWorkers(t *testing.T) {
 	a := protocol.WorkerRecord{Member: sharding.Member{Node: "a", Incarnation: sharding.Incarnation{1}}, Address: "a:1"}
 	b := protocol.WorkerRecord{Member: sharding.Member{Node: "b", Incarnation: sharding.Incarnation{2}}}
-	s := NewSession(SessionConfig{Regions: []protocol.RegionInfo{{Type: "t", Workers: &protocol.WorkerSettings{}}}})
+	s := New(Config{Regions: []protocol.RegionInfo{{Type: "t", Workers: &protocol.WorkerSettings{}}}})
 	// update applies the next revision, in parts, and returns the workers that it concerns.
 	update := func(full bool, workers protocol.WorkerDelta, owner sharding.Member) WorkersChanged {
 		u := &protocol.ShardMapUpdate{From: s.revision, To: sharding.Revision{Index: s.revision.Index + 1}, Full: full}
@@ -41,7 +41,7 @@ func TestSessionFollowsWorkers(t *testing.T) {
 
 	moved := update(false, protocol.WorkerDelta{}, b.Member)
 	assert.Subset(t, moved.Changed, []sharding.Incarnation{{1}, {2}})
-	assert.Equal(t, b.Member, s.Home("t", 1).Owner)
+	assert.Equal(t, b.Member, s.Record("t", 1).Owner)
 
 	lagged := update(false, protocol.WorkerDelta{All: true, Changed: []protocol.WorkerRecord{b}}, b.Member)
 	assert.Contains(t, lagged.Gone, a.Member.Incarnation)

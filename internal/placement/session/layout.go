@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"slices"
@@ -50,9 +50,9 @@ func (s *Session) Layout(t sharding.TypeName) *layout.Layout {
 	return nil
 }
 
-// Routes is Lend for those who send by shard number: each alias has the record of its parent.
+// Routes is Snapshot for callers that send by shard number: each alias has the record of its parent.
 func (s *Session) Routes(t sharding.TypeName) Records {
-	layout, routes := s.Layout(t), s.Lend(t)
+	layout, routes := s.Layout(t), s.Snapshot(t)
 	if layout == nil || !layout.HasAliases() {
 		return routes
 	}

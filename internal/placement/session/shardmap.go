@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"iter"
@@ -20,7 +20,7 @@ type shardMap struct {
 	held     bool                                // see Held
 	followed []sharding.TypeName                 // see Follow
 	parts    map[uint32]*protocol.ShardMapUpdate // of one update, of which more is to come
-	mine     int                                 // shards of all types that it gives to this node
+	assigned int                                 // shards of all types that it gives to this node
 }
 
 // Follow makes the changes of a type go to a region of it that the session was not configured with: a proxy that this
@@ -89,7 +89,8 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 		}
 		return
 	}
-	if m = s.assemble(m); m == nil {
+	m = s.assemble(m)
+	if m == nil {
 		return
 	}
 	s.held = m.Held
@@ -98,7 +99,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 	if m.Full {
 		workers.Gone = s.allWorkers()
 		clear(s.types)
-		s.mine, s.drops = 0, m.Drops
+		s.assigned, s.drops = 0, m.Drops
 	}
 	changed := map[sharding.TypeName][]protocol.ShardRecord{}
 	for _, d := range m.Types {
@@ -111,7 +112,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 		}
 		if t == nil || t.numShards != d.NumShards || t.separator != d.KeySeparator {
 			if t != nil {
-				s.mine -= t.owned(s.cfg.Self)
+				s.assigned -= t.owned(s.cfg.Self)
 			}
 			t = &typeMap{numShards: d.NumShards, separator: d.KeySeparator, records: newPages(d.NumShards)}
 			s.types[d.Type] = t
@@ -128,10 +129,10 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 			old := *t.records.at(uint32(r.Shard))
 			granted = granted || r.Owner == s.cfg.Self && (m.Full || r.Epoch > old.Epoch)
 			if old.Owner == s.cfg.Self {
-				s.mine--
+				s.assigned--
 			}
 			if r.Owner == s.cfg.Self {
-				s.mine++
+				s.assigned++
 			}
 			t.records.set(uint32(r.Shard), r)
 			changed[d.Type] = append(changed[d.Type], r)
@@ -146,7 +147,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 		s.emit(ToRegion{Event: MemberCame{Member: c}})
 	}
 	if m.Full || len(m.Members)+len(gone) > 0 {
-		s.tellPartition()
+		s.notifyPartition()
 	}
 	tell := func(t sharding.TypeName) {
 		if records := changed[t]; records != nil || m.Full {
@@ -283,7 +284,7 @@ func (t *typeMap) owned(m sharding.Member) (n int) {
 	return n
 }
 
-// Leader gives the leader that the session follows and its term; zero: none yet.
+// Leader returns the leader that the session follows and its term; zero: none yet.
 func (s *Session) Leader() (sharding.Member, uint64) { return s.leader, s.term }
 
 // Authority is what this node knows of the power behind the leader that it follows.
@@ -301,39 +302,39 @@ type Authority struct {
 	Active uint8
 	// TTL is the cluster's, as the leader told it last; 0: not yet.
 	TTL time.Duration
-	// Patience is how long the leader may be silent: a lease and its margin.
-	Patience time.Duration
+	// Timeout is how long the leader may be silent: a lease and its margin.
+	Timeout time.Duration
 }
 
-// Leads says whether there is a leader as far as this node can tell: one from which a word came not longer than
-// Patience ago.
+// Leads reports whether there is a leader as far as this node can tell: one that was heard from within
+// Timeout.
 func (a Authority) Leads(now sharding.Instant) bool {
-	return !a.Leader.IsZero() && a.Heard > 0 && now <= a.Heard.Add(a.Patience)
+	return !a.Leader.IsZero() && a.Heard > 0 && now <= a.Heard.Add(a.Timeout)
 }
 
-// presumedTTL is that of a leader that has not told it yet.
-const presumedTTL = 5 * time.Second
+// assumedTTL is that of a leader that has not told it yet.
+const assumedTTL = 5 * time.Second
 
-// Authority gives what this node knows of the leader, and how fresh that is.
+// Authority returns what this node knows of the leader, and how fresh that is.
 func (s *Session) Authority() Authority {
 	ttl := s.ttl
 	if ttl <= 0 {
-		ttl = presumedTTL
+		ttl = assumedTTL
 	}
 	return Authority{Leader: s.leader, Term: s.term, Registered: s.registered, Heard: s.heard,
-		LeaseUntil: s.leaseUntil, Active: max(s.active, protocol.OldestVersion), TTL: s.ttl, Patience: ttl + ttl/10}
+		LeaseUntil: s.leaseUntil, Active: max(s.active, protocol.OldestVersion), TTL: s.ttl, Timeout: ttl + ttl/10}
 }
 
-// ClusterID gives the cluster's identity; zero before the first RegisterAck.
+// ClusterID returns the cluster's identity; zero before the first RegisterAck.
 func (s *Session) ClusterID() sharding.Incarnation { return s.cluster }
 
-// Registered says whether the present leader has acknowledged this node.
+// Registered reports whether the present leader has acknowledged this node.
 func (s *Session) Registered() bool { return s.registered }
 
-// Revision gives the map's revision; zero: no map yet.
+// Revision returns the map's revision; zero: no map yet.
 func (s *Session) Revision() sharding.Revision { return s.revision }
 
-// Types gives the types of the map, sorted.
+// Types returns the types of the map, sorted.
 func (s *Session) Types() []sharding.TypeName {
 	names := make([]sharding.TypeName, 0, len(s.types))
 	for t := range s.types { // unordered: sorted below
@@ -343,7 +344,7 @@ func (s *Session) Types() []sharding.TypeName {
 	return names
 }
 
-// NumShards gives the number of shards of a type; 0: the map does not know the type.
+// NumShards returns the number of shards of a type; 0: the map does not know the type.
 func (s *Session) NumShards(t sharding.TypeName) uint32 {
 	if m := s.types[t]; m != nil {
 		return m.numShards
@@ -373,8 +374,8 @@ func (s *Session) refuseOtherSeparator(g *protocol.RegionInfo) bool {
 	return true
 }
 
-// Home gives the record of one shard, or of the parent of an alias; Epoch 0: it has no home and never had one.
-func (s *Session) Home(t sharding.TypeName, id sharding.ShardID) protocol.ShardRecord {
+// Record returns the record of one shard, or of the parent of an alias; Epoch 0: it never had an owner.
+func (s *Session) Record(t sharding.TypeName, id sharding.ShardID) protocol.ShardRecord {
 	if m := s.types[t]; m != nil && uint32(id) < m.numShards {
 		if m.layout != nil {
 			id = m.layout.Serving(id)
@@ -384,7 +385,7 @@ func (s *Session) Home(t sharding.TypeName, id sharding.ShardID) protocol.ShardR
 	return protocol.ShardRecord{}
 }
 
-// Map goes through the shards of a type that have, or had, a home, by number.
+// Map goes through the shards of a type that have, or had, an owner, by number.
 func (s *Session) Map(t sharding.TypeName) iter.Seq[protocol.ShardRecord] {
 	return func(yield func(protocol.ShardRecord) bool) {
 		m := s.types[t]
@@ -401,16 +402,16 @@ func (s *Session) Map(t sharding.TypeName) iter.Seq[protocol.ShardRecord] {
 	}
 }
 
-// Lend gives the records of all shards of a type as they are now, for whoever reads them while the session goes on;
-// nil: the map does not know the type.
-func (s *Session) Lend(t sharding.TypeName) Records {
+// Snapshot returns the records of all shards of a type as they are now, or nil if the map does not know the type. Any
+// goroutine may read them.
+func (s *Session) Snapshot(t sharding.TypeName) Records {
 	if m := s.types[t]; m != nil {
 		return m.records.lend()
 	}
 	return nil
 }
 
-// Members gives the registered members, in order.
+// Members returns the registered members, in order.
 func (s *Session) Members() []protocol.MemberRecord {
 	all := make([]protocol.MemberRecord, 0, len(s.members))
 	for _, r := range s.members { // unordered: sorted below

@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 
 // A new leader gets the last measurement and its predecessor's backup at once, and only once.
 func TestANewLeaderIsToldTheLoad(t *testing.T) {
-	s, now := NewSession(SessionConfig{Self: member("self")}), sharding.Instant(1)
+	s, now := New(Config{Self: member("self")}), sharding.Instant(1)
 	renewal := func(after time.Duration, ev Event) *protocol.Renew {
 		now = now.Add(after)
 		for _, c := range s.Step(now, ev) {
@@ -46,5 +46,5 @@ func TestANewLeaderIsToldTheLoad(t *testing.T) {
 	assert.Equal(t, &load, r.Load)
 	assert.Same(t, backup, r.Backup)
 	assert.Nil(t, renewal(time.Second, Ticked{}).Backup)
-	assert.Nil(t, renewal(keepBackup, elected(3)).Backup, "it is out of date")
+	assert.Nil(t, renewal(backupTTL, elected(3)).Backup, "it is out of date")
 }

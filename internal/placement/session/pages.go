@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"slices"
@@ -39,7 +39,7 @@ func (p *pages) set(shard uint32, r protocol.ShardRecord) {
 	p.pages[page][shard%pageSize] = r
 }
 
-// lend gives all records as they are now.
+// lend returns all records as they are now.
 func (p *pages) lend() Records {
 	for i := range p.lent {
 		p.lent[i] = true

@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"testing"
@@ -16,7 +16,7 @@ import (
 func TestAuthority(t *testing.T) {
 	at := func(ms int64) sharding.Instant { return sharding.Instant(ms * int64(time.Millisecond)) }
 	leader, id := member("l"), cluster("c")
-	s := NewSession(SessionConfig{Self: member("self"), Regions: []protocol.RegionInfo{
+	s := New(Config{Self: member("self"), Regions: []protocol.RegionInfo{
 		{Type: "t", NumShards: 4, Hosts: true},
 	}})
 	say := func(ms int64, m protocol.Directive) []Command {
@@ -27,7 +27,7 @@ func TestAuthority(t *testing.T) {
 	say(100, &protocol.Leading{Term: 3, Active: protocol.Version})
 	assert.True(t, s.Authority().Leads(at(100)))
 	out := say(200, &protocol.RegisterAck{Term: 3, ClusterID: id, LeaseTTL: 1000})
-	assert.Equal(t, 1100*time.Millisecond, s.Authority().Patience)
+	assert.Equal(t, 1100*time.Millisecond, s.Authority().Timeout)
 	assert.Zero(t, s.Authority().LeaseUntil)
 	var renew *protocol.Renew
 	for _, c := range out {

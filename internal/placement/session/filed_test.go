@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"testing"
@@ -18,7 +18,7 @@ func TestChangedFileIsRegistered(t *testing.T) {
 		Incarnation: sharding.Incarnation{1},
 	}, sharding.Member{Node: "l", Incarnation: sharding.Incarnation{2}}
 	cluster := sharding.Incarnation{3}
-	s := NewSession(SessionConfig{Self: self, ClusterID: cluster, Regions: []protocol.RegionInfo{
+	s := New(Config{Self: self, ClusterID: cluster, Regions: []protocol.RegionInfo{
 		{
 			Type:      "t",
 			NumShards: 4,

@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"testing"
@@ -16,7 +16,7 @@ import (
 func TestLoweredTTLIsRenewedInTime(t *testing.T) {
 	at := func(ms int64) sharding.Instant { return sharding.Instant(ms * int64(time.Millisecond)) }
 	leader := member("l")
-	s := NewSession(SessionConfig{Self: member("self")})
+	s := New(Config{Self: member("self")})
 	renewal := func(out []Command) (r *protocol.Renew) {
 		for _, c := range out {
 			if c, ok := c.(SendLeader); ok {

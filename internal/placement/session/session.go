@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"slices"
@@ -11,14 +11,13 @@ import (
 const (
 	defaultRegisterEvery = 5 * time.Second
 	retryEvery           = 500 * time.Millisecond // a Register, Stopping or resync that was not answered
-	keepBackup           = time.Minute            // after that its figures are out of date
+	backupTTL            = time.Minute            // after that its figures are out of date
 	openRenewals         = 16                     // renewals kept that may still be acknowledged
 )
 
-// Session is a node's side of the talk with the coordinator. One goroutine owns it. The views (Leader, Map, …) are for
-// that goroutine.
+// Session is a node's session with the coordinator. One goroutine owns it, and only that one may call its methods.
 type Session struct {
-	cfg SessionConfig
+	cfg Config
 	now sharding.Instant
 	out []Command
 
@@ -32,7 +31,7 @@ type Session struct {
 	registerAt sharding.Instant // when to register next
 	acceptedAt sharding.Instant // when the last Register was answered without a refusal; 0: it was not
 	// likewise, with a leader that raft hints at and that has not answered: it was not ready then
-	hintAgain    sharding.Instant
+	hintRetryAt  sharding.Instant
 	resyncAt     sharding.Instant // not before this is a Register sent for a gap in the map
 	ttl          time.Duration
 	active       uint8 // see Authority
@@ -60,7 +59,7 @@ type Session struct {
 	stopping, draining, drained bool
 	stopAt                      sharding.Instant
 
-	rules sessionRules
+	defaults defaults
 
 	partitioned []sharding.Member
 
@@ -74,8 +73,8 @@ type renewal struct {
 	sentAt sharding.Instant
 }
 
-// NewSession makes the session of a node that knows no leader yet.
-func NewSession(cfg SessionConfig) *Session {
+// New makes the session of a node that knows no leader yet.
+func New(cfg Config) *Session {
 	if cfg.RegisterEvery <= 0 {
 		cfg.RegisterEvery = defaultRegisterEvery
 	}
@@ -94,7 +93,7 @@ func (s *Session) Step(at sharding.Instant, ev Event) []Command {
 		s.tick()
 	case DirectiveReceived:
 		s.directive(ev)
-		s.reviewRules()
+		s.reviewDefaults()
 	case LeaderHinted:
 		s.hint(ev)
 	case MembershipChanged:
@@ -108,9 +107,9 @@ func (s *Session) Step(at sharding.Instant, ev Event) []Command {
 		load := ev.Load
 		s.load, s.loadSent = &load, false
 	case StoreCounted:
-		begins := s.storeBegins()
+		begins := s.storeMustBegin()
 		s.count = &ev.Count
-		if begins && !s.storeBegins() {
+		if begins && !s.storeMustBegin() {
 			s.renew()
 		}
 	case OwnedReported:
@@ -129,7 +128,7 @@ func (s *Session) Step(at sharding.Instant, ev Event) []Command {
 func (s *Session) emit(c Command) { s.out = append(s.out, c) }
 
 func (s *Session) tick() {
-	if s.now >= s.registerAt && !s.inStep() || s.hintedTerm > s.term && s.now >= s.hintAgain {
+	if s.now >= s.registerAt && !s.upToDate() || s.hintedTerm > s.term && s.now >= s.hintRetryAt {
 		s.register()
 	}
 	if s.registered && s.now >= s.renewAt {
@@ -145,23 +144,23 @@ func (s *Session) tick() {
 	s.checkDrained()
 }
 
-// A Register names every shard that the node serves. So a node that is in step waits the longer with the next one, the
-// more shards it has.
+// A Register names every shard that the node serves. So the more shards a node has, the longer it waits with the next
+// one while it is up to date.
 const (
 	pausePerShard = 2 * time.Millisecond
 	longestPause  = time.Minute
 )
 
-// inStep says that a Register on the timer would mend nothing: the leader has accepted the last one lately, it renews
+// upToDate reports whether a periodic Register would change nothing: the leader has accepted a recent one, it renews
 // the lease, and the node serves all that the map gives it.
-func (s *Session) inStep() bool {
+func (s *Session) upToDate() bool {
 	served := 0
 	for _, t := range s.owned {
 		served += len(t.Shards)
 	}
 	pause := min(time.Duration(served)*pausePerShard, longestPause)
 	lately := s.registered && s.acceptedAt > 0 && s.now < s.acceptedAt.Add(pause)
-	return lately && s.now < s.leaseUntil && served == s.mine
+	return lately && s.now < s.leaseUntil && served == s.assigned
 }
 
 // hint helps to register sooner; the leader is followed once it has spoken itself.
@@ -188,7 +187,7 @@ func (s *Session) register() {
 		every = min(every, retryEvery)
 	}
 	s.registerAt, s.acceptedAt = s.now.Add(every), 0
-	s.hintAgain = s.now.Add(retryEvery)
+	s.hintRetryAt = s.now.Add(retryEvery)
 	if to.IsZero() || s.stopping && !s.draining && s.drained {
 		return
 	}
@@ -213,17 +212,18 @@ func (s *Session) strategyFiled(ev StrategyFiled) {
 // renewSoon sends a renewal for what has been granted, or leaves it to the answer of the one that is on its way:
 // grants come by the thousand, and one renewal covers all. One that is not answered in retryEvery is taken for lost.
 func (s *Session) renewSoon() {
-	if s.renewNext = s.unanswered && s.now < s.open[len(s.open)-1].sentAt.Add(retryEvery); !s.renewNext {
+	s.renewNext = s.unanswered && s.now < s.open[len(s.open)-1].sentAt.Add(retryEvery)
+	if !s.renewNext {
 		s.renew()
 	}
 }
 
-// storeBegins says that the store has yet to begin under its number: before that a lease is not granted.
-func (s *Session) storeBegins() bool { return s.count != nil && s.count.Start < s.start }
+// storeMustBegin reports whether the store has yet to begin under its number: before that a lease is not granted.
+func (s *Session) storeMustBegin() bool { return s.count != nil && s.count.Start < s.start }
 
 // renew sends a renewal, at most one an instant.
 func (s *Session) renew() {
-	if !s.registered || s.storeBegins() || len(s.open) > 0 && s.open[len(s.open)-1].sentAt == s.now {
+	if !s.registered || s.storeMustBegin() || len(s.open) > 0 && s.open[len(s.open)-1].sentAt == s.now {
 		return
 	}
 	s.seq++
@@ -237,7 +237,7 @@ func (s *Session) renew() {
 	if !s.loadSent { // the leader keeps it until the next measurement: it can be long, and a renewal follows each grant
 		m.Load = s.load
 	}
-	if s.backupDue && s.now < s.backupAt.Add(keepBackup) {
+	if s.backupDue && s.now < s.backupAt.Add(backupTTL) {
 		m.Backup = s.backup
 	}
 	s.loadSent, s.backupDue, s.starved = true, false, 0
@@ -269,7 +269,7 @@ func (s *Session) directive(ev DirectiveReceived) {
 		return
 	}
 	if isLeading {
-		s.rules.announced = max(s.rules.announced, leading.Active)
+		s.defaults.announced = max(s.defaults.announced, leading.Active)
 	}
 	if term > s.term { // whatever it says: from now on nothing of an older term counts (I4)
 		s.follow(ev.From, term)
@@ -357,7 +357,8 @@ func (s *Session) acknowledged(m *protocol.RegisterAck) {
 	s.registered = true
 	s.ttl = time.Duration(m.LeaseTTL) * time.Millisecond
 	if m.Start > s.start {
-		if s.start = m.Start; s.storeBegins() {
+		s.start = m.Start
+		if s.storeMustBegin() {
 			s.emit(BeginStore{Start: m.Start})
 		}
 	}
@@ -436,7 +437,7 @@ func (s *Session) sendStopping() {
 }
 
 func (s *Session) checkDrained() {
-	if !s.stopping || s.drained || len(s.owned) > 0 || s.draining && (s.revision.Index == 0 || s.mine > 0) {
+	if !s.stopping || s.drained || len(s.owned) > 0 || s.draining && (s.revision.Index == 0 || s.assigned > 0) {
 		return
 	}
 	s.drained = true

@@ -1,9 +1,9 @@
-package region
+package session
 
 import "github.com/droverhq/drover/internal/protocol"
 
-// The short lease (internal/placement/lease) is held by the shell. The session passes on what the leader says about it,
-// and a region holds its replies back while it is expired.
+// The short lease (internal/placement/lease) is held by the shell. The session passes on what the leader says
+// about it.
 
 type (
 	// AdoptLeaseVoters is a command of the Session. It follows the Covered of the same LeaseAck.
@@ -15,14 +15,11 @@ type (
 	RevokeLease struct{ Request *protocol.RevokeLease }
 	// ShortLeaseStarved tells the Session that a version of the voters grants this node no lease.
 	ShortLeaseStarved struct{ Version uint64 }
-	// ShortLeaseRenewed tells a Region that Config.ShortLease holds again, after a check has failed.
-	ShortLeaseRenewed struct{}
 )
 
 func (AdoptLeaseVoters) command() {}
 func (RevokeLease) command()      {}
 func (ShortLeaseStarved) event()  {}
-func (ShortLeaseRenewed) event()  {}
 
 func (s *Session) reportStarved(version uint64) {
 	if s.now >= s.starvedAt.Add(retryEvery) && s.now < s.leaseUntil {

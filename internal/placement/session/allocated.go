@@ -1,15 +1,14 @@
-package dataplane
+package session
 
 import (
 	"iter"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
 
 // Allocated iterates over the shards that are allocated to a node, in shard order.
-func Allocated(shards region.Records) iter.Seq[*protocol.ShardRecord] {
+func Allocated(shards Records) iter.Seq[*protocol.ShardRecord] {
 	return func(yield func(*protocol.ShardRecord) bool) {
 		for _, page := range shards {
 			for i := range page {

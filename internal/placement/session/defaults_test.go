@@ -1,4 +1,4 @@
-package region
+package session
 
 import (
 	"testing"
@@ -10,7 +10,7 @@ import (
 
 // The log drops DefaultStandby under version 13, so the node offers it again.
 func TestDefaultsAreOfferedAfterActivation(t *testing.T) {
-	s := NewSession(SessionConfig{Regions: []protocol.RegionInfo{{Type: "t", DefaultStandby: true}}})
+	s := New(Config{Regions: []protocol.RegionInfo{{Type: "t", DefaultStandby: true}}})
 	registrations := func(active uint8) (n int) {
 		leading := &protocol.Leading{Term: 1, Active: active}
 		for _, c := range s.Step(1, DirectiveReceived{From: member("l"), Coordinator: true, Message: leading}) {

@@ -1,0 +1,36 @@
+package session
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/sharding"
+)
+
+// PartitionChanged is the event that tells regions which members have the condition protocol.FaultPartition.
+type PartitionChanged interface {
+	RegionEvent
+	// Partitioned returns those members, in order.
+	Partitioned() []sharding.Member
+}
+
+type partitionChanged struct{ Members []sharding.Member }
+
+func (partitionChanged) RegionEvent() {}
+
+func (e partitionChanged) Partitioned() []sharding.Member { return e.Members }
+
+// notifyPartition tells the regions if the partitioned members have changed.
+func (s *Session) notifyPartition() {
+	var members []sharding.Member
+	for m, r := range s.members { // unordered: sorted below
+		if r.Conditions.Has(protocol.FaultPartition) {
+			members = append(members, m)
+		}
+	}
+	slices.SortFunc(members, protocol.CompareMembers)
+	if !slices.Equal(members, s.partitioned) {
+		s.partitioned = members
+		s.emit(ToRegion{Event: partitionChanged{members}})
+	}
+}
