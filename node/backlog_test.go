@@ -38,7 +38,7 @@ func TestBacklogSurvivesAHandoffWithoutTarget(t *testing.T) {
 			}
 			f.settled()
 			owner := f.all()[0]
-			home := func() protocol.ShardRecord { return owner.data.Home("jar", 0) }
+			home := func() protocol.ShardRecord { return owner.data.Record("jar", 0) }
 			tell := func(n int) {
 				require.NoError(t, jarFill.Tell(owner.Node, durable.Type[jar]("jar").Ref("x"), n))
 				want = append(want, n)

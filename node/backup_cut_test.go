@@ -108,7 +108,7 @@ func (p *pantry) breakCuts() {
 	m := p.all()[0]
 	backUp(p, 2, func() {
 		assert.NoError(t, m.admin.MoveShard(t.Context(), "jar", 1, "a"))
-		assert.Eventually(t, func() bool { return m.data.Home("jar", 1).Owner.Node == "a" }, patience, poll)
+		assert.Eventually(t, func() bool { return m.data.Record("jar", 1).Owner.Node == "a" }, patience, poll)
 		p.fillAll()
 	})
 }

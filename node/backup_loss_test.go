@@ -38,7 +38,7 @@ func TestBackupOfTheLastReplica(t *testing.T) {
 			through.put(t, "first", 10)
 			through.awaitStandbys(t, 1)
 			through.put(t, "last", 10)
-			if owns := hosts[0].self == through.data.Home("kv", 0).Owner; owns != (lost == "owner") {
+			if owns := hosts[0].self == through.data.Record("kv", 0).Owner; owns != (lost == "owner") {
 				slices.Reverse(hosts)
 			}
 			require.NoError(t, f.stop(hosts[0]))

@@ -122,7 +122,7 @@ func TestRestoreBesideAdoptedTypes(t *testing.T) {
 	require.ErrorContains(t, c.restore(file, ""), `has no type ""`)
 	assert.NotContains(t, c.memberWarnings(), "restore")
 	assert.Equal(t, 3, c.fill("pot", 0))
-	adopted := c.node.data.Home("pot", 0)
+	adopted := c.node.data.Record("pot", 0)
 
 	require.ErrorContains(t, c.restore(file[:len(file)-1], "jar"), "cut off")
 	head, err := backup.NewReader(bytes.NewReader(file))
@@ -141,7 +141,7 @@ func TestRestoreBesideAdoptedTypes(t *testing.T) {
 	require.ErrorIs(t, err, assert.AnError)
 	require.NoError(t, c.restore(file, "jar"))
 	assert.NotContains(t, c.memberWarnings(), "restore")
-	assert.Equal(t, adopted.Epoch, c.node.data.Home("pot", 0).Epoch)
+	assert.Equal(t, adopted.Epoch, c.node.data.Record("pot", 0).Epoch)
 	assert.Equal(t, []int{1, 3}, []int{c.fill("jar", 0), c.fill("pot", 0)})
 	c.passAround()
 
@@ -212,7 +212,7 @@ func testFilledShardIsNotReleased(t *testing.T) {
 	p := newPantry(t, "", "a")
 	m := p.all()[0]
 	m.backups.Home(journal.Place{Type: "jar"})
-	require.Eventually(t, func() bool { return !m.data.Home("jar", 0).Owner.IsZero() }, patience, poll)
+	require.Eventually(t, func() bool { return !m.data.Record("jar", 0).Owner.IsZero() }, patience, poll)
 	ask := func(r backup.Request) error {
 		r.Type = "jar"
 		_, err := m.backups.Ask(t.Context(), m.self, r)

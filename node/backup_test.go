@@ -127,7 +127,7 @@ func (p *pantry) stock() []byte {
 	m, ctx := p.all()[0], p.t.Context()
 	file := &stalling{once: bubble.Once(func() {
 		assert.NoError(p.t, m.admin.Drain(ctx, "b", true))
-		assert.Eventually(p.t, func() bool { return m.data.Home("jar", 1).Owner.Node == "a" }, patience, poll)
+		assert.Eventually(p.t, func() bool { return m.data.Record("jar", 1).Owner.Node == "a" }, patience, poll)
 	})}
 	require.NoError(p.t, m.admin.Backup(ctx, file, true))
 	return file.Bytes()

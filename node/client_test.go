@@ -222,10 +222,10 @@ func clientFollowsMoves(ctx context.Context, t *testing.T, all []*member, c *cli
 			arrived = true
 			for shard := range shards {
 				for _, m := range all {
-					home := m.data.Home("counter", sharding.ShardID(shard))
+					home := m.data.Record("counter", sharding.ShardID(shard))
 					arrived = arrived && home.Owner == target(shard).self && home.State == protocol.Homed
 				}
-				if home := all[0].data.Home("counter", sharding.ShardID(shard)); home.Shown() == protocol.Homed {
+				if home := all[0].data.Record("counter", sharding.ShardID(shard)); home.Shown() == protocol.Homed {
 					// It is repeated if the cluster cannot take it now.
 					_ = all[0].admin.MoveShard(ctx, "counter", home.Shard, target(shard).self.Node)
 				}

@@ -88,7 +88,7 @@ func testClockStepReachesNoEntity(t *testing.T) {
 	c := newClocks(t)
 	a, b := c.open("a", 1), c.open("b", 1)
 	require.Zero(t, c.set(a, "early"))
-	if a.data.Home("timer", 0).Owner != a.self {
+	if a.data.Record("timer", 0).Owner != a.self {
 		a, b = b, a
 	}
 	c.step(a, month)
@@ -97,7 +97,7 @@ func testClockStepReachesNoEntity(t *testing.T) {
 	require.Zero(t, c.rings.Load(), "no alarm is early")
 	require.True(t, b.peers.Conditions(a.self).Has(protocol.FaultClock))
 	require.Empty(t, b.peers.Conditions(b.self))
-	require.Equal(t, b.self, b.data.Home("timer", 0).Owner)
+	require.Equal(t, b.self, b.data.Record("timer", 0).Owner)
 	require.InDelta(t, month, a.clock.Skew(), float64(time.Second))
 	require.Regexp(t, `drover_clock_skew_seconds 2\.59`, scrape(t, a.addr.HTTP))
 
@@ -115,7 +115,7 @@ func testStartWithAWrongClock(t *testing.T) {
 	c.open("a", 0)
 	c.open("b", 0)
 	c.set(c.open("c", 0), "first")
-	owner := c.nodes[string(c.nodes["a"].data.Home("timer", 0).Owner.Node)]
+	owner := c.nodes[string(c.nodes["a"].data.Record("timer", 0).Owner.Node)]
 	c.ask(owner, "first", `{"set":3600000000000}`)
 	require.NoError(t, c.stop(owner))
 	c.step(owner, month)

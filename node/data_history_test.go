@@ -252,15 +252,15 @@ func TestHistorySurvivesAMoveASplitAndARestore(t *testing.T) {
 			d.run("1", fmt.Sprint(i), fmt.Sprint(i+1))
 			d.run("2", fmt.Sprint(i), "0")
 		}
-		require.Equal(t, d.nodes["b"].self, d.nodes["a"].data.Home("ticket", 1).Owner)
+		require.Equal(t, d.nodes["b"].self, d.nodes["a"].data.Record("ticket", 1).Owner)
 		require.NoError(t, d.nodes["a"].admin.MoveShard(t.Context(), "ticket", 1, "a"))
-		moved := func() bool { return d.nodes["a"].data.Home("ticket", 1).Owner.Node == "a" }
+		moved := func() bool { return d.nodes["a"].data.Record("ticket", 1).Owner.Node == "a" }
 		require.Eventually(t, moved, patience, poll)
 		check(d)
 		_, err := client.Call(t.Context(), d.api(), spec.Reshard, spec.ReshardRequest{Type: "ticket", Shards: 8})
 		require.NoError(t, err)
 		for shard := sharding.ShardID(4); shard < 8; shard++ {
-			done := func() bool { return d.nodes["a"].data.Home("ticket", shard).Split == protocol.SplitDone }
+			done := func() bool { return d.nodes["a"].data.Record("ticket", shard).Split == protocol.SplitDone }
 			require.Eventually(t, done, patience, poll)
 		}
 		check(d)

@@ -30,8 +30,8 @@ func testDrainOfAType(t *testing.T) {
 	ctx, api, name := t.Context(), second.api(t), drained.cfg.Name
 	require.NoError(t, second.admin.PinShard(ctx, "other", 0, drained.self.Node))
 	require.NoError(t, drained.WakeShard("other", 0))
-	require.Eventually(t, func() bool { return drained.data.Home("other", 0).Owner == drained.self }, patience, poll)
-	other := drained.data.Home("other", 0)
+	require.Eventually(t, func() bool { return drained.data.Record("other", 0).Owner == drained.self }, patience, poll)
+	other := drained.data.Record("other", 0)
 
 	ask := func(id, message string) (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, patience)
@@ -59,7 +59,7 @@ func testDrainOfAType(t *testing.T) {
 	reply, err := ask("kept", `{"get":true}`)
 	require.NoError(t, err)
 	assert.Contains(t, reply, "from before")
-	assert.Equal(t, other, drained.data.Home("other", 0))
+	assert.Equal(t, other, drained.data.Record("other", 0))
 	drained.becomesReady(t)
 	second.awaitEvent(t, events.TypeDrainBegun, "Node "+name+" is draining kv")
 

@@ -86,7 +86,7 @@ func testDropWithStandbysAcrossALeaderChange(t *testing.T) {
 	require.Eventually(t, func() bool { return late.dir.Purged("jar") > 0 }, patience, poll)
 	awaitStandbys()
 	for shard := range sharding.ShardID(2) {
-		if late.data.Home("jar", shard).Owner != late.self {
+		if late.data.Record("jar", shard).Owner != late.self {
 			require.NoError(t, late.admin.MoveShard(t.Context(), "jar", shard, late.self.Node))
 		}
 	}

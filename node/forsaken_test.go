@@ -33,7 +33,7 @@ func testEndAnswersThoseWhoWait(t *testing.T) {
 		b, err := io.ReadAll(r.Body)
 		answered <- fmt.Sprint(r.StatusCode, string(b), err)
 	}()
-	require.Eventually(t, func() bool { waiting, _ := m.data.Room().Used(); return waiting == 1 }, patience, poll)
+	require.Eventually(t, func() bool { waiting, _ := m.data.Budget().Used(); return waiting == 1 }, patience, poll)
 	require.NoError(t, f.stop(m))
 	told := <-answered
 	assert.Contains(t, told, "503")

@@ -444,7 +444,7 @@ func accountOn(shard sharding.ShardID) string {
 }
 
 // home gives a shard's record, as a node's map has it.
-func (m *member) home(s sharding.ShardID) protocol.ShardRecord { return m.data.Home("ledger", s) }
+func (m *member) home(s sharding.ShardID) protocol.ShardRecord { return m.data.Record("ledger", s) }
 
 // lockedBuffer takes a node's log, and keeps its end.
 type lockedBuffer struct {

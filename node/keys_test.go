@@ -112,7 +112,7 @@ func (p *pantry) reshardTo(t sharding.TypeName, shards int) {
 			done = status.Shards == request.Shards && status.Splits == 0
 		})
 		return done && !slices.ContainsFunc(p.all(), func(m *member) bool {
-			return m.data.Home(t, sharding.ShardID(shards-1)).Split != protocol.SplitDone
+			return m.data.Record(t, sharding.ShardID(shards-1)).Split != protocol.SplitDone
 		})
 	}, patience, poll)
 }

@@ -144,7 +144,7 @@ func TestRestoreRaisesWhatCallersCompare(t *testing.T) {
 			bubble.Sleep(2 * time.Second)
 			assert.Greater(t, b.feed().FirstStamp, stamp)
 			stamp = b.present(b.feed().FirstStamp)[0].Stamp
-			granted := b.all()[0].data.Home("ticket", 0).Epoch
+			granted := b.all()[0].data.Record("ticket", 0).Epoch
 			assert.Greater(t, granted, epoch)
 			epoch = granted
 		})

@@ -46,7 +46,7 @@ func (n *Node) openProxies(ctx context.Context, s *startup) error {
 func (n *Node) serveProxies(s *startup) {
 	cluster := proxy.Cluster{
 		Shards: n.data, Peers: n.transport, Silent: s.prober.Silent, Members: n.peers.Registered,
-		Forsaken: n.data.Forsaken, ServerAnswers: n.askServerAnswers,
+		NoSuccessor: n.data.NoSuccessor, ServerAnswers: n.askServerAnswers,
 	}
 	n.proxyServer = proxy.Serve(n.proxies, cluster, n.life.Fail)
 	s.add("proxied connections", n.proxyServer.Close)

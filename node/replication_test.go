@@ -52,7 +52,7 @@ func replicatedThree(t *testing.T, change func(*Config)) (f *fleet, owner, secon
 	for _, m := range all {
 		m.awaitStandbys(t, 2)
 	}
-	i := slices.IndexFunc(all, func(m *member) bool { return m.self == m.data.Home("kv", 0).Owner })
+	i := slices.IndexFunc(all, func(m *member) bool { return m.self == m.data.Record("kv", 0).Owner })
 	return f, all[i], all[(i+1)%3], all[(i+2)%3]
 }
 
@@ -148,7 +148,7 @@ func testReadinessWaitsForReplicas(t *testing.T) {
 	back := f.start(away.cfg)
 	back.waitsFor(t, "replicas: 1 replica on this node is still catching up")
 	back.becomesReady(t)
-	assert.Contains(t, back.peers.Volumes().AppendStandbys(nil, new(back.data.Home("kv", 0))), back.self.Node)
+	assert.Contains(t, back.peers.Volumes().AppendStandbys(nil, new(back.data.Record("kv", 0))), back.self.Node)
 	assert.False(t, back.log.contains("no progress"))
 }
 
@@ -296,7 +296,7 @@ func TestScrubRepairsACorruptReplica(t *testing.T) {
 			owner.awaitStandbys(t, 2)
 			if tc.owns {
 				require.NoError(t, owner.admin.PinShard(t.Context(), "kv", 0, victim.self.Node))
-				require.Eventually(t, func() bool { return victim.data.Home("kv", 0).Owner == victim.self },
+				require.Eventually(t, func() bool { return victim.data.Record("kv", 0).Owner == victim.self },
 					patience, poll)
 			}
 			assert.EqualValues(t, 1, owner.scrubs(t, victim).Found)

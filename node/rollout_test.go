@@ -94,7 +94,7 @@ func TestRolloutOfAHigherStateVersion(t *testing.T) {
 		for i, owner := range []sharding.NodeID{"old", "new", "old", "old"} {
 			require.NoError(t, old.admin.MoveShard(t.Context(), "hits", 0, owner))
 			bubble.Sleep(3 * time.Second)
-			require.Equal(t, owner, old.data.Home("hits", 0).Owner.Node)
+			require.Equal(t, owner, old.data.Record("hits", 0).Owner.Node)
 			assert.Equal(t, fmt.Sprint("200 ", i+1), old.hit(t, "x", "add"))
 		}
 		require.Equal(t, "200 0", old.hit(t, "x", "fill"))

@@ -119,7 +119,7 @@ func TestLeaveAtShutdownKeepsWhatIsNeeded(t *testing.T) {
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			f := discardable(t, 3, c.change)
-			owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+			owner := f.nodes[string(f.leader().data.Record("kv", 0).Owner.Node)]
 			for i := range 20 {
 				owner.put(t, fmt.Sprint(i), 10<<10)
 			}
@@ -180,7 +180,7 @@ func TestLeaveWithoutStandbys(t *testing.T) {
 				f.all()[0].put(t, fmt.Sprint(i), 10<<10)
 			}
 			for range 2 {
-				owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+				owner := f.nodes[string(f.leader().data.Record("kv", 0).Owner.Node)]
 				require.NoError(t, f.stop(owner))
 				assert.True(t, owner.log.contains("this node has left the cluster"), owner.log.tail())
 			}
@@ -195,7 +195,7 @@ func TestSlowLeavesKeepTheQuorum(t *testing.T) {
 		f := discardable(t, 3, func(c *Config) {
 			c.Types[0].Standby, c.Types[0].MinReplicas, c.Migration.Rate = 0, 1, 1<<10
 		})
-		owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+		owner := f.nodes[string(f.leader().data.Record("kv", 0).Owner.Node)]
 		for i := range 20 {
 			owner.put(t, fmt.Sprint(i), 10<<10)
 		}
@@ -215,7 +215,7 @@ func TestRefusedLeaveMovesTheOtherTypes(t *testing.T) {
 			c.Types[1].Name, c.Types[1].Entity, c.Types[1].Standby, c.Types[1].MinReplicas = "counter", "counter", 0, 1
 		})
 		require.Equal(t, 1, f.all()[0].adds(t))
-		owner := f.nodes[string(f.all()[0].data.Home("counter", 0).Owner.Node)]
+		owner := f.nodes[string(f.all()[0].data.Record("counter", 0).Owner.Node)]
 		require.ErrorIs(t, f.stop(owner), membership.ErrReplicasLeft)
 		assert.ErrorContains(t, owner.err, "min_replicas = 3")
 		assert.Equal(t, 2, f.all()[0].adds(t))
@@ -305,7 +305,7 @@ func TestSilentMemberDoesNotDelayTheDrain(t *testing.T) {
 				c.Types[0].Standby, c.Types[0].MinReplicas, c.Migration.Rate = 0, 1, 16<<10
 				c.ShutdownTimeout = 30 * time.Second
 			})
-			owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+			owner := f.nodes[string(f.leader().data.Record("kv", 0).Owner.Node)]
 			for i := range 20 {
 				owner.put(t, fmt.Sprint(i), 10<<10)
 			}
@@ -433,7 +433,7 @@ func TestInterruptedLeaveFails(t *testing.T) {
 		f := discardable(t, 3, func(c *Config) {
 			c.Types[0].Standby, c.Types[0].MinReplicas, c.Migration.Rate, c.LeaveOnShutdown = 0, 1, 1<<10, false
 		})
-		owner := f.nodes[string(f.leader().data.Home("kv", 0).Owner.Node)]
+		owner := f.nodes[string(f.leader().data.Record("kv", 0).Owner.Node)]
 		for i := range 20 {
 			owner.put(t, fmt.Sprint(i), 10<<10)
 		}

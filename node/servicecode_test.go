@@ -146,7 +146,7 @@ func testServiceFailures(t *testing.T) {
 	require.Contains(t, <-answers, "mailbox_full")
 	require.Equal(t, 2, m.adds(t))
 	require.Eventually(t, func() bool {
-		waiting, _ := m.data.Room().Used()
+		waiting, _ := m.data.Budget().Used()
 		return 1+len(answers)+int(waiting) >= cap(answers)
 	}, patience, poll)
 	require.NoError(t, f.stop(m))

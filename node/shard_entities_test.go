@@ -65,7 +65,7 @@ func testShardEntitiesWithAStaleMap(t *testing.T, lag time.Duration) {
 	moveTo := func(to sharding.Member) {
 		_, err := client.Call(t.Context(), leader.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: to.Node})
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == to }, patience, poll)
+		require.Eventually(t, func() bool { return leader.data.Record("jar", 0).Owner == to }, patience, poll)
 		require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
 	}
 	moveTo(former.self)
@@ -76,9 +76,9 @@ func testShardEntitiesWithAStaleMap(t *testing.T, lag time.Duration) {
 	former.faults.Delay(transport.Where{Class: transport.Control, Direction: transport.In}, lag)
 	defer former.faults.Heal()
 	moveTo(leader.self)
-	require.Equal(t, former.self, stale.data.Home("jar", 0).Owner)
+	require.Equal(t, former.self, stale.data.Record("jar", 0).Owner)
 	if lag > 0 {
-		require.Equal(t, former.self, former.data.Home("jar", 0).Owner)
+		require.Equal(t, former.self, former.data.Record("jar", 0).Owner)
 	}
 	_, err := stale.ShardStats(t.Context(), "jar", 0)
 	require.ErrorIs(t, err, sharding.ErrUnavailable)
@@ -104,9 +104,9 @@ func TestShardEntitiesAfterAMissedReturn(t *testing.T) {
 			move := spec.PlaceRequest{Type: "jar", Node: to.Node}
 			_, err = client.Call(t.Context(), leader.api(t), spec.MoveShard, move)
 			require.NoError(t, err)
-			require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == to }, patience, poll)
+			require.Eventually(t, func() bool { return leader.data.Record("jar", 0).Owner == to }, patience, poll)
 		}
-		require.Equal(t, leader.self, stale.data.Home("jar", 0).Owner)
+		require.Equal(t, leader.self, stale.data.Record("jar", 0).Owner)
 		_, err = stale.ShardStats(t.Context(), "jar", 0)
 		require.ErrorIs(t, err, sharding.ErrUnavailable)
 		require.ErrorContains(t, err, "has changed")
@@ -155,7 +155,7 @@ func testShardEntitiesOfADeposedOwner(t *testing.T, ids []string) {
 	defer stale.faults.Heal()
 	former.faults.Drop(transport.Where{Class: transport.Control}, 1)
 	defer former.faults.Heal()
-	require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == leader.self }, patience, poll)
+	require.Eventually(t, func() bool { return leader.data.Record("jar", 0).Owner == leader.self }, patience, poll)
 	require.NoError(t, leader.StartEntity(t.Context(), "jar", "x"))
 	for _, asked := range []*member{stale, former} {
 		_, err = asked.ShardStats(t.Context(), "jar", 0)
@@ -180,14 +180,14 @@ func TestShardEntitiesOfAWaitingShard(t *testing.T) {
 		p.settled()
 		_, err := client.Call(t.Context(), leader.api(t), spec.MoveShard, spec.PlaceRequest{Type: "jar", Node: "b"})
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return leader.data.Home("jar", 0).Owner == former.self }, patience, poll)
+		require.Eventually(t, func() bool { return leader.data.Record("jar", 0).Owner == former.self }, patience, poll)
 		require.NoError(t, former.StartEntity(t.Context(), "jar", "x"))
-		epoch := leader.data.Home("jar", 0).Epoch
+		epoch := leader.data.Record("jar", 0).Epoch
 
 		former.faults.Drop(transport.Where{Class: transport.Control}, 1)
 		defer former.faults.Heal()
 		require.Eventually(t, func() bool {
-			return leader.data.Home("jar", 0).State == protocol.Waiting
+			return leader.data.Record("jar", 0).State == protocol.Waiting
 		}, patience, poll)
 		current, err := client.Call(t.Context(), leader.api(t), spec.ShardEntities, spec.ShardRequest{Type: "jar"})
 		require.NoError(t, err)
@@ -236,7 +236,7 @@ func TestShardEntitiesAfterAMissedAllocation(t *testing.T) {
 		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
 		defer stale.faults.Heal()
 		require.NoError(t, owner.StartEntity(t.Context(), "jar", "x"))
-		require.Zero(t, stale.data.Home("jar", 0).Owner)
+		require.Zero(t, stale.data.Record("jar", 0).Owner)
 		requireNoList(t, api, 0, http.StatusServiceUnavailable)
 	})
 }
@@ -269,8 +269,8 @@ func TestShardEntitiesAfterAMissedAllocationOfTheParent(t *testing.T) {
 
 		stale.faults.Drop(transport.Where{Class: transport.Control}, 1)
 		require.NoError(t, owner.StartEntity(t.Context(), "jar", id))
-		require.EqualValues(t, child-64, owner.data.Home("jar", child).Shard)
-		require.Zero(t, stale.data.Home("jar", child).Owner)
+		require.EqualValues(t, child-64, owner.data.Record("jar", child).Shard)
+		require.Zero(t, stale.data.Record("jar", child).Owner)
 		_, err = stale.ShardStats(t.Context(), "jar", child)
 		require.ErrorIs(t, err, sharding.ErrUnavailable)
 		requireNoList(t, stale.api(t), child, http.StatusConflict)

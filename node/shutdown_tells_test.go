@@ -46,7 +46,7 @@ func stopAllWithBacklog(t *testing.T, nodes, standby, tells int, turn time.Durat
 	_, err := jarFill.Ask(t.Context(), all[0].Node, ref, 0)
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
-		copies := all[0].data.Home("jar", 0).Copies
+		copies := all[0].data.Record("jar", 0).Copies
 		return standby <= 0 || copies != nil && len(copies.Set) > standby
 	}, patience, poll)
 	bubble.Sleep(20 * time.Second) // all nodes become voters
@@ -134,7 +134,7 @@ func TestShutdownReportsAnInterruptedTell(t *testing.T) {
 		}
 		require.NoError(t, jarFill.Tell(all[0].Node, durable.Type[jar]("jar").Ref("x"), 1))
 		bubble.Sleep(20 * time.Second)
-		owner := all[0].data.Home("jar", 0).Owner
+		owner := all[0].data.Record("jar", 0).Owner
 		for _, m := range all {
 			m.cancel()
 		}

@@ -163,7 +163,7 @@ func (m *simMachine) replicatedAccounts() (accounts []int) {
 	for i := range simAccountCount {
 		shard, err := p.data.ShardOf(sharding.TypeName(simAccounts), accountRef(i).ID)
 		require.NoError(m.s.t, err)
-		if p.data.Home(sharding.TypeName(simAccounts), shard).Copies.Has(p.dir.Identity().Store) {
+		if p.data.Record(sharding.TypeName(simAccounts), shard).Copies.Has(p.dir.Identity().Store) {
 			accounts = append(accounts, i)
 		}
 	}

@@ -70,7 +70,7 @@ func (s *simulation) timeFailover(f simFault) time.Duration {
 func (s *simulation) otherOwner(m *simMachine) *simMachine {
 	for account := range simAccountCount {
 		shard := sharding.ShardOfEntity(accountRef(account).ID, ":", uint32(s.shards))
-		owner := m.process.Load().data.Home(sharding.TypeName(simAccounts), shard).Owner
+		owner := m.process.Load().data.Record(sharding.TypeName(simAccounts), shard).Owner
 		for _, other := range s.machines {
 			if other != m && other.process.Load().self == owner {
 				return other

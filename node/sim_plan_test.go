@@ -164,7 +164,7 @@ func (p *plannedCluster) chooseChange() (r spec.PlanRequest, change func() bool)
 
 // replicaZones returns the zone of each running in-sync replica of a shard.
 func (p *plannedCluster) replicaZones(shard int) (zones []string) {
-	r := p.first.data.Home("kv", sharding.ShardID(shard))
+	r := p.first.data.Record("kv", sharding.ShardID(shard))
 	for _, m := range p.first.peers.Registered() {
 		runs := p.machines[m.Member.Node[0]-'a'].process.Load() != nil
 		if runs && (r.Owner == m.Member || r.Copies.Has(m.Info.Store)) {
@@ -233,7 +233,7 @@ func (p *plannedCluster) compare(r spec.PlanRequest, change func() bool) {
 	for _, n := range plan.Nodes {
 		var rate float64
 		for shard := range sharding.ShardID(planShards) {
-			if plan.Quorum && p.first.data.Home("kv", shard).Owner.Node == n.Name {
+			if plan.Quorum && p.first.data.Record("kv", shard).Owner.Node == n.Name {
 				rate += 1 / planEvery.Seconds()
 			}
 		}

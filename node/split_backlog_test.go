@@ -54,26 +54,26 @@ func TestBacklogSurvivesASplitAndAHandoff(t *testing.T) {
 			}
 			tell(1)
 			require.Eventually(t, func() bool {
-				h := sender.data.Home("jar", 0)
+				h := sender.data.Record("jar", 0)
 				return h.Copies != nil && len(h.Copies.Set) == 3
 			}, patience, poll)
-			owner := f.nodes[string(sender.data.Home("jar", 0).Owner.Node)]
+			owner := f.nodes[string(sender.data.Record("jar", 0).Owner.Node)]
 			sender = f.all()[slices.IndexFunc(f.all(), func(m *member) bool { return m != owner })]
 			tell(400)
 			_, err := client.Call(t.Context(), sender.api(t), spec.Reshard, spec.ReshardRequest{Type: "jar", Shards: 2})
 			require.NoError(t, err)
-			switched := func() bool { return owner.data.Home("jar", 1).Split >= protocol.SplitSwitched }
+			switched := func() bool { return owner.data.Record("jar", 1).Split >= protocol.SplitSwitched }
 			for until := time.Now().Add(10 * time.Second); !switched() && time.Now().Before(until); {
 				<-time.After(poll)
 			}
 			if drain {
-				request := spec.DrainRequest{Node: owner.data.Home("jar", 0).Owner.Node, On: true}
+				request := spec.DrainRequest{Node: owner.data.Record("jar", 0).Owner.Node, On: true}
 				require.NoError(t, client.Do(t.Context(), sender.api(t), spec.Drain, request))
 			} else {
 				require.NoError(t, f.stop(owner))
 			}
 			<-time.After(time.Minute)
-			assert.Equal(t, protocol.SplitDone, sender.data.Home("jar", 1).Split)
+			assert.Equal(t, protocol.SplitDone, sender.data.Record("jar", 1).Split)
 			mu.Lock()
 			defer mu.Unlock()
 			assert.Equal(t, want, got)

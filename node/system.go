@@ -89,7 +89,7 @@ func (n *Node) WakeShard(t sharding.TypeName, s sharding.ShardID) error {
 	if err != nil {
 		return err
 	}
-	return data.Want(t, s)
+	return data.RequestOwner(t, s)
 }
 
 // Shards gives the shard map of a type as this node has it now. A shard that never had a home is not in it. Nothing is

@@ -184,7 +184,7 @@ func TestTraceAcrossThreeNodes(t *testing.T) {
 	c := start("c", "host")
 	require.Eventually(t, func() bool {
 		replicated := func(t sharding.TypeName) bool {
-			copies := b.data.Home(t, 0).Copies
+			copies := b.data.Record(t, 0).Copies
 			return copies != nil && len(copies.Set) == 2
 		}
 		return replicated("order") && replicated("stock") && a.data.Activated() && b.data.Activated() &&
@@ -194,7 +194,7 @@ func TestTraceAcrossThreeNodes(t *testing.T) {
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
 		return !slices.ContainsFunc(f.all(), func(m *member) bool {
-			home := m.data.Home("stock", 0)
+			home := m.data.Record("stock", 0)
 			return home.Owner != c.self || home.State != protocol.Homed || len(home.Copies.Set) != 2
 		})
 	}, patience, poll)

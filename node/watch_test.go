@@ -89,7 +89,7 @@ func (m *member) takes(t *testing.T, shard sharding.ShardID) {
 	t.Helper()
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		err := m.admin.MoveShard(t.Context(), "tally", shard, m.self.Node) // refused while it is moving
-		home := m.data.Home("tally", shard)
+		home := m.data.Record("tally", shard)
 		assert.True(c, home.Owner == m.self && home.State == protocol.Homed, "%+v: %v", home, err)
 	}, patience, poll)
 }

@@ -166,7 +166,7 @@ func (q *request) sendToOwner(out *http.Request) (*http.Response, error) {
 		if err == nil {
 			res, err = q.sendTo(out, to)
 		}
-		if !q.mayRetry(err) || time.Now().After(deadline) || p.cluster.Forsaken(p.name) {
+		if !q.mayRetry(err) || time.Now().After(deadline) || p.cluster.NoSuccessor(p.name) {
 			return res, err
 		}
 		if wait.For(ctx, backoff) != nil {

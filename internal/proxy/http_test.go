@@ -101,7 +101,7 @@ func (c *pair) start(name, url string) *Proxy {
 	}
 	s := Serve(map[string]*Proxy{"doc": p}, Cluster{
 		Shards: c, Peers: c, Silent: func() []sharding.Member { return nil },
-		Forsaken:      func(sharding.TypeName) bool { return false },
+		NoSuccessor:   func(sharding.TypeName) bool { return false },
 		ServerAnswers: func(context.Context, sharding.Member, sharding.TypeName) (bool, error) { return false, nil },
 		Members: func() []protocol.MemberRecord {
 			return []protocol.MemberRecord{

@@ -83,8 +83,8 @@ type Cluster struct {
 	Silent func() []sharding.Member
 	// Members returns the registered members.
 	Members func() []protocol.MemberRecord
-	// Forsaken reports whether this node shuts down, and no other node can take the shards of a type.
-	Forsaken func(sharding.TypeName) bool
+	// NoSuccessor reports whether this node shuts down, and no other node can take the shards of a type.
+	NoSuccessor func(sharding.TypeName) bool
 	// ServerAnswers returns Proxy.Answers of a type on another node. It is false if that is down.
 	ServerAnswers func(context.Context, sharding.Member, sharding.TypeName) (bool, error)
 }

@@ -50,7 +50,7 @@ func (fullDisk) Ask(context.Context, sharding.TypeName, string, []byte, protocol
 
 func (fullDisk) ShardOf(sharding.TypeName, string) (sharding.ShardID, error) { return 0, nil }
 
-func (fullDisk) Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord {
+func (fullDisk) Record(sharding.TypeName, sharding.ShardID) protocol.ShardRecord {
 	return protocol.ShardRecord{Owner: sharding.Member{Node: "a"}}
 }
 

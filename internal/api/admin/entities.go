@@ -110,7 +110,7 @@ func (a *entityAPI) withHint(m httpapi.Message, err error) error {
 func (a *entityAPI) diskFullHint(t sharding.TypeName, id string) string {
 	where := "its node"
 	if shard, err := a.shardMap.ShardOf(t, id); err == nil {
-		if owner := a.shardMap.Home(t, shard).Owner; !owner.IsZero() {
+		if owner := a.shardMap.Record(t, shard).Owner; !owner.IsZero() {
 			where = "node " + string(owner.Node)
 		}
 	}

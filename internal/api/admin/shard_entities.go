@@ -55,7 +55,7 @@ func (a *shardAPI) ShardStats(
 	if err != nil {
 		return sharding.ShardStats{}, err
 	}
-	home := a.shardMap.Home(t, s)
+	home := a.shardMap.Record(t, s)
 	if home.Shard != s {
 		return sharding.ShardStats{}, fmt.Errorf("%w: the reshard has not split shard %d of %s from shard %d yet",
 			sharding.ErrUnavailable, s, t, home.Shard)
@@ -133,7 +133,7 @@ func (a *shardAPI) recordOf(r spec.ShardRequest) (protocol.ShardRecord, error) {
 	for _, page := range pages {
 		shards += uint32(len(page))
 	}
-	record := a.shardMap.Home(r.Type, r.Shard)
+	record := a.shardMap.Record(r.Type, r.Shard)
 	switch {
 	case shards == 0 || a.life.Stopping():
 		return record, &problem.Error{

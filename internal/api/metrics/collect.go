@@ -104,10 +104,10 @@ func (s scrape) dataPlane() {
 			s.count("drover_directives_dropped_total", c.Dropped[r].Load(), reason)
 		}
 	}
-	messages, bytes := s.Data.Room().Used()
+	messages, bytes := s.Data.Budget().Used()
 	s.gauge("drover_waiting_messages", float64(messages))
 	s.gauge("drover_waiting_bytes", float64(bytes))
-	s.count("drover_waiting_refused_total", s.Data.Room().Refused())
+	s.count("drover_waiting_refused_total", s.Data.Budget().Refused())
 	s.count("drover_entities_evicted_total", s.Data.Evicted())
 	s.gauge("drover_memory_limit_bytes", float64(sys.Limit()))
 	s.count("drover_dead_letters_total", c.DeadLetters.Load())

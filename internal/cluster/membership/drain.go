@@ -52,7 +52,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 	if ok, _ := d.session.Registered(); !ok {
 		d.log.Info("no coordinator knows this node: nothing to hand off")
 		for _, t := range d.types {
-			d.regions.Forsake(t.Type)
+			d.regions.MarkNoSuccessor(t.Type)
 		}
 		d.awaitPeers(ctx)
 		return
@@ -78,7 +78,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 			d.log.Info("this node has the last in-sync replica of some shards: keep its data_dir", "shards", sole)
 		}
 		err = d.stopInPlace(ctx, inTime)
-		d.forsakeUnhosted()
+		d.markUnhosted()
 	} else if sole > 0 {
 		d.log.Warn("this node has the only replica of some shards: they wait until it is back", "shards", sole,
 			"hint", "keep its data_dir, and start it again; drover cluster leave moves its state away for good")
@@ -157,7 +157,7 @@ func (d *Drainer) stopInPlace(ctx context.Context, inTime bool) error {
 		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
 		left, last := d.entities(), time.Now()
-		waiting, _ := d.regions.Room().Used()
+		waiting, _ := d.regions.Budget().Used()
 		for {
 			select {
 			case <-stopping.Done():
@@ -165,7 +165,7 @@ func (d *Drainer) stopInPlace(ctx context.Context, inTime bool) error {
 			case <-tick.C:
 			}
 			before := waiting
-			waiting, _ = d.regions.Room().Used()
+			waiting, _ = d.regions.Budget().Used()
 			if now := d.entities(); now != left || waiting < before || d.regions.HasTells() {
 				left, last = now, time.Now()
 			} else if time.Since(last) > d.handoffTimeout {

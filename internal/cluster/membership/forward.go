@@ -25,16 +25,16 @@ func (d *Drainer) hasHost(t sharding.TypeName) bool {
 	return d.isServed(func(m protocol.MemberRecord) bool { return m.Accepts(t) })
 }
 
-// forsakeUnhosted fails the requests that wait for a shard which no node can take.
-func (d *Drainer) forsakeUnhosted() {
+// markUnhosted fails the requests that wait for a shard which no node can take.
+func (d *Drainer) markUnhosted() {
 	for _, t := range d.types {
 		if !d.hasHost(t.Type) {
-			d.regions.Forsake(t.Type)
+			d.regions.MarkNoSuccessor(t.Type)
 		}
 	}
 }
 
-// WatchHosts follows Drain, and forsakes each type that loses its last host, until ctx ends.
+// WatchHosts follows Drain, and fails the waiting requests of each type that loses its last host, until ctx ends.
 func (d *Drainer) WatchHosts(ctx context.Context) {
 	hosted := map[sharding.TypeName]time.Time{} // when each had a host last
 	for began := time.Now(); wait.For(ctx, pollInterval) == nil; {
@@ -42,7 +42,7 @@ func (d *Drainer) WatchHosts(ctx context.Context) {
 			if d.hasHost(t.Type) {
 				hosted[t.Type] = time.Now()
 			} else if min(time.Since(began), time.Since(hosted[t.Type])) > successorTimeout {
-				d.regions.Forsake(t.Type)
+				d.regions.MarkNoSuccessor(t.Type)
 			}
 		}
 	}

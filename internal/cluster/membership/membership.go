@@ -78,9 +78,9 @@ type Session interface {
 type Regions interface {
 	Records(sharding.TypeName) (session.Records, sharding.Revision)
 	Size(sharding.TypeName) (shards, entities int)
-	Room() *queue.Budget
+	Budget() *queue.Budget
 	Drain(ctx context.Context, handOff bool) error
-	Forsake(sharding.TypeName)
+	MarkNoSuccessor(sharding.TypeName)
 	HasTells() bool
 	Finishing() bool
 }

@@ -58,7 +58,7 @@ func (p *Plane) AskBatch(
 	if len(requests) > 1 {
 		tag = queue.NewBatch()
 	}
-	group := make([]region.Submitted, 0, min(len(requests), glance))
+	group := make([]region.Submitted, 0, min(len(requests), maxGroup))
 	for i, r := range requests {
 		err := checkMessage(r.Entity, r.Payload)
 		if err == nil {
@@ -138,7 +138,7 @@ func (b *batch) Receive(index int, r protocol.Reply, ok bool) {
 		failed := r // so that only a failure is moved to the heap
 		b.deliver(index, r.Payload, func() error {
 			_, err := b.s.p.outcome(b.s.typ, b.shards[index], failed)
-			b.s.learn(b.shards[index], b.timeout, &failed, err)
+			b.s.noteRefusal(b.shards[index], b.timeout, &failed, err)
 			return err
 		})
 	}

@@ -58,7 +58,8 @@ var walkerKind = durable.New("walker", durable.Options[walker]{},
 	}),
 )
 
-// newWalkers gives nodes that host walkers, and ids of walkers, the first on the first node, the next on the next one.
+// newWalkers returns nodes that host walkers, and ids of walkers, the first on the first node, the next on the next
+// one.
 func newWalkers(t *testing.T, nodes int) (w *world, ids []string) {
 	w = newWorld(t, "coord*")
 	for i := range nodes {
@@ -72,17 +73,17 @@ func newWalkers(t *testing.T, nodes int) (w *world, ids []string) {
 	}
 	// A node that registers after the shards have been allocated gets none.
 	require.Eventually(t, func() bool { return len(w.node("n0").Members()) == nodes+1 }, patience, poll)
-	homes := map[string]bool{}
+	owners := map[string]bool{}
 	for i := 0; len(ids) < nodes; i++ {
 		id := fmt.Sprint("w", i)
-		var home protocol.ShardRecord
+		var record protocol.ShardRecord
 		require.Eventually(t, func() bool {
 			_, err := visit.Ask(t.Context(), system{w.node("n0").Plane, &sentCounts{}}, walkers.Ref(id), nil)
-			home = w.node("n0").Home("walker", sharding.ShardOf(id, shards))
+			record = w.node("n0").Record("walker", sharding.ShardOf(id, shards))
 			return err == nil
 		}, patience, poll)
-		if node := string(home.Owner.Node); !homes[node] {
-			homes[node] = true
+		if node := string(record.Owner.Node); !owners[node] {
+			owners[node] = true
 			ids = append(ids, id)
 		}
 	}

@@ -1,24 +1,3 @@
-// Package dataplane takes messages from their senders to entities and the answers back. It is the shell round a node's
-// session and regions: it steps these machines, runs their commands, and gives the node Ask, Tell and the views of the
-// shard map. It knows neither sockets nor raft: it sends through Sender.
-//
-// A message passes here once on each leg of its way:
-//
-//	out   Ask, Tell    out.go    the caller's node: the region numbers the message and sends it to the shard's owner
-//	in    HandleData   in.go     the owner's node: the region lets it begin, and its entity gets it (package entity)
-//	back  answer       back.go   the owner's node: the region lets the answer out
-//	home  HandleData   in.go     the caller's node: Ask returns
-//
-// Where the shard is on the caller's own node, out ends at the entity and back at the caller. A message that is not
-// delivered ends in undelivered.go, whatever the reason: an Ask with an error, a Tell as a dead letter.
-//
-// A region is stepped by one goroutine at a time: by the one that brings a message, if nobody else is at work and
-// nothing waits, and else by the region's own. So a message wakes no goroutine but that of its entity.
-//
-// Goroutines, all ended by Close: one owns the Session; one a type has what waits for its Region; one ticks them
-// all; one a subscription to the map, which its context ends too; one a node whose replies are delayed (backlog.go);
-// one renews the short lease.
-// Handlers of the transport wait when too much waits for a region, so that a slow node slows its senders down.
 package dataplane
 
 import (
@@ -44,12 +23,12 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Sender sends frames to members, this node included. An error means that the frame surely does not arrive. If it
+// Sender sends frames to members, this node included. An error means that the frame will not arrive. If it
 // has a method QueueFull, the frame may be accepted later.
 type Sender interface {
 	SendControl(to sharding.Member, frame []byte) error
 	SendData(to sharding.Member, frame []byte) error
-	// ReachData begins to make the connection for data frames, unless there is one: PeerUp tells when it stands.
+	// ReachData begins to make the connection for data frames, unless there is one: PeerUp follows once it is open.
 	ReachData(to sharding.Member)
 }
 
@@ -102,7 +81,7 @@ type Config struct {
 	OnRegistered func(cluster sharding.Incarnation, term uint64)
 	OnRefused    func(protocol.Refusal)
 	OnLeader     func(leader sharding.Member, term uint64)
-	OnMembers    func([]protocol.MemberRecord) // those of the map, whenever it has advanced; nil: nobody asks
+	OnMembers    func([]protocol.MemberRecord) // those of the map, whenever it has advanced; may be nil
 	// OnShards takes the changed records of a type before its region does. It may be nil.
 	OnShards func(sharding.TypeName, []protocol.ShardRecord)
 	// OnWorkers hears which workers an update of the map concerns. It may be nil.
@@ -111,9 +90,9 @@ type Config struct {
 	// they are dropped.
 	OnRoute func(from sharding.Member, frame []byte) error
 	// Measure fills in what a node knows of its load besides entities and messages. It may be nil.
-	Measure func(*protocol.NodeLoad)
-	Disk    Disk   // nil: this node has no store
-	Copies  Copies // of the shards in that store
+	Measure     func(*protocol.NodeLoad)
+	Disk        Disk        // nil: this node has no store
+	Replication Replication // of the shards in that store
 	// SendLease sends a frame for another node's HandleLease. It is called only once the leader names lease voters.
 	SendLease func(to sharding.Member, frame []byte) error
 }
@@ -124,36 +103,36 @@ type Plane struct {
 
 	lost lostTells
 
-	cfg      Config
-	session  *session.Session
-	counted  *protocol.StoreCount // the session's goroutine's: what it knows of Disk
-	inbox    *queue.Queue[sessionItem]
-	asks     queue.Asks[protocol.Reply, way]
-	waits    sync.Pool // of *wait
-	spans    sync.Map  // the open ones of asks and tells, by tracing.Context
-	letters  *DeadLetters
-	ctx      context.Context
-	cancel   context.CancelFunc
-	wg       sync.WaitGroup
-	drained  chan struct{} // closed by Drained
-	forsaken sync.Map      // its keys are the types of Forsake
+	cfg         Config
+	session     *session.Session
+	counted     *protocol.StoreCount // the last count of Disk that the session was given; belongs to its goroutine
+	inbox       *queue.Queue[sessionItem]
+	asks        queue.Asks[protocol.Reply, destination]
+	waiters     sync.Pool // of *waiter
+	spans       sync.Map  // the open ones of asks and tells, by tracing.Context
+	letters     *DeadLetters
+	ctx         context.Context
+	cancel      context.CancelFunc
+	wg          sync.WaitGroup
+	drained     chan struct{} // closed by Drained
+	noSuccessor sync.Map      // its keys are the types given to MarkNoSuccessor
 	// Why this node has no lease, see Withheld. beginning counts the starts that the store is yet to make durable.
 	refusal   atomic.Pointer[refusal]
 	beginning atomic.Int32
-	ticking   atomic.Bool // see shell
-	stirred   atomic.Bool // see rests
+	ticking   atomic.Bool // a tick waits in the inbox
+	busy      atomic.Bool // the session has had more than periodic events since the last tick
 	leader    atomic.Pointer[sharding.Member]
 	active    atomic.Uint32 // the cluster's version of what is written; 0 before the first lease
 	held      atomic.Bool   // see Held
 	losses    atomic.Pointer[losses]
-	// leaderless is the Instant from which on nobody leads, unless a leader is heard from before; 0: none has been
-	// yet.
+	// leaderless is the Instant after which the cluster counts as having no leader. It advances with
+	// session.Authority.Heard, and is 0 until a leader has been heard from.
 	leaderless atomic.Int64
 	drops      atomic.Pointer[[]protocol.Drop]
 	hosts      atomic.Pointer[map[sharding.TypeName]bool] // types that some member hosts; nil before the first map
 	metrics    atomic.Value                               // see Metrics
 	counts     Counters
-	room       *queue.Budget
+	budget     *queue.Budget // bounds the messages that wait in all buffers and mailboxes
 	cache      *entity.Cache
 	backlog    backlog
 	resets     resets
@@ -162,7 +141,7 @@ type Plane struct {
 	withdrawals        withdrawal.Set
 	waitingWithdrawals atomic.Int32
 
-	linking     sync.Mutex        // so that regions hear of a stream's changes in order
+	linkMu      sync.Mutex        // so that regions hear of a stream's changes in order
 	unreachable []sharding.Member // see SetUnreachable
 	watches     watches
 	refused     logging.Limiter // what others sent and was dropped
@@ -171,7 +150,7 @@ type Plane struct {
 	mu      sync.RWMutex
 	regions map[sharding.TypeName]*shell
 	owned   map[sharding.TypeName][]protocol.ShardEpoch
-	linked  map[sharding.Member]bool // those to which a data stream stands
+	linked  map[sharding.Member]bool // those to which a data stream is open
 	closed  bool
 
 	previousMap uint64        // the index of the last map that is fully applied; belongs to the session's goroutine
@@ -187,7 +166,7 @@ type Counters struct {
 	DeadLetters atomic.Uint64
 	Panics      atomic.Uint64
 	BadFrames   atomic.Uint64
-	Claims      atomic.Uint64 // words about a sender's numbers that did not count, see region.DropClaim
+	Claims      atomic.Uint64 // notices about a sender's numbers that did not count, see region.DropClaim
 	SendErrors  atomic.Uint64
 	Suspended   atomic.Uint64 // shards, each time that their lease lapsed or was taken
 
@@ -197,12 +176,12 @@ type Counters struct {
 }
 
 const (
-	tickEvery  = 40 * time.Millisecond
-	restEvery  = 200 * time.Millisecond // between two ticks where nothing happens
-	loadEvery  = time.Second
-	sweepEvery = 250 * time.Millisecond
-	inboxLimit = 16 << 10 // items that wait for a region
-	inboxBytes = 16 << 20 // likewise, of their payloads
+	tickEvery     = 40 * time.Millisecond
+	idleTickEvery = 200 * time.Millisecond // between two ticks of an idle node
+	loadEvery     = time.Second
+	sweepEvery    = 250 * time.Millisecond
+	inboxLimit    = 16 << 10 // items that wait for a region
+	inboxBytes    = 16 << 20 // likewise, of their payloads
 	// DefaultAskTimeout bounds an Ask whose context has no deadline.
 	DefaultAskTimeout = 30 * time.Second
 )
@@ -223,7 +202,7 @@ func Open(cfg Config) *Plane {
 		session:  session.New(cfg.Session),
 		inbox:    queue.New[sessionItem](0),
 		letters:  newDeadLetters(cfg.DeadLetters, cfg.Wall),
-		room:     queue.NewBudget(cfg.MaxMessages, cfg.MaxBytes),
+		budget:   queue.NewBudget(cfg.MaxMessages, cfg.MaxBytes),
 		cache:    entity.NewCache(cfg.Now, sys.ReadHeap),
 		drained:  make(chan struct{}),
 		outdated: make(chan struct{}),
@@ -246,7 +225,7 @@ func Open(cfg Config) *Plane {
 	}
 	p.wg.Go(p.ping)
 	p.wg.Add(2)
-	go p.own()
+	go p.runSession()
 	go p.tick()
 	return p
 }
@@ -268,14 +247,14 @@ func (p *Plane) Close() {
 	p.asks.FailAll()
 }
 
-// Room tells how much waits on this node, in buffers and mailboxes, and how often there was no room for more.
-func (p *Plane) Room() *queue.Budget { return p.room }
+// Budget returns the budget of the messages that wait on this node, in buffers and mailboxes.
+func (p *Plane) Budget() *queue.Budget { return p.budget }
 
 // Evicted counts the durable entities that were passivated to free memory.
 func (p *Plane) Evicted() uint64 { return p.cache.Evicted() }
 
-// Counters gives the counters.
+// Counters returns the counters.
 func (p *Plane) Counters() *Counters { return &p.counts }
 
-// DeadLetters gives the ring of dead letters.
+// DeadLetters returns the ring of dead letters.
 func (p *Plane) DeadLetters() *DeadLetters { return p.letters }

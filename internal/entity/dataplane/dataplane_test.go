@@ -83,7 +83,7 @@ func TestUnknownType(t *testing.T) {
 		require.ErrorIs(t, err, sharding.ErrNoType)
 		assert.Contains(t, err.Error(), "nope")
 		assert.ErrorIs(t, n.Tell("nope", "e", nil, protocol.Command{}), sharding.ErrNoType)
-		assert.ErrorIs(t, n.Want("nope", 0), sharding.ErrNoType)
+		assert.ErrorIs(t, n.RequestOwner("nope", 0), sharding.ErrNoType)
 	}
 	lonely := w.start(sharding.Member{
 		Node:        "lonely",
@@ -170,7 +170,7 @@ func TestBadFrames(t *testing.T) {
 	}, l[0])
 }
 
-// A send that surely does not arrive ends an Ask in Unavailable and makes a dead letter of a Tell.
+// A send that fails ends an Ask in Unavailable and makes a dead letter of a Tell.
 func TestRefusedSends(t *testing.T) {
 	w := newWorld(t, "a", "b")
 	_, err := w.node("a").ask(t, "e", probeMsg{Add: 1})
@@ -193,7 +193,7 @@ func TestRefusedSends(t *testing.T) {
 	assert.Equal(t, 1, v, "a refused message was delivered all the same")
 }
 
-// An answer that cannot be sent, because it is too large, ends the Ask with words instead of a time-out.
+// An answer that cannot be sent, because it is too large, ends the Ask with an error instead of a time-out.
 func TestAnswerThatCannotBeSent(t *testing.T) {
 	w := newWorld(t, "a", "b")
 	_, err := w.node("a").ask(t, "e", probeMsg{Add: 1})
@@ -505,9 +505,9 @@ func TestWatch(t *testing.T) {
 func TestWant(t *testing.T) {
 	w := newWorld(t, "a", "c*")
 	// It fails until c has learned that a hosts the type.
-	require.Eventually(t, func() bool { return w.node("c").Want("t", 3) == nil }, patience, poll)
-	require.Eventually(t, func() bool { return w.node("c").Home("t", 3).State == protocol.Homed }, patience, poll)
-	err := w.node("c").Want("t", shards)
+	require.Eventually(t, func() bool { return w.node("c").RequestOwner("t", 3) == nil }, patience, poll)
+	require.Eventually(t, func() bool { return w.node("c").Record("t", 3).State == protocol.Homed }, patience, poll)
+	err := w.node("c").RequestOwner("t", shards)
 	require.ErrorIs(t, err, sharding.ErrShard)
 	assert.Contains(t, err.Error(), "0 to 7")
 }

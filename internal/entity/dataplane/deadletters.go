@@ -27,10 +27,10 @@ type DeadLetter struct {
 type DeadLetters struct {
 	wall func() time.Time // the cluster's time, by which the letters of all nodes are merged
 
-	mu    sync.Mutex
-	ring  []DeadLetter
-	total uint64
-	said  time.Time // when the last one was logged
+	mu       sync.Mutex
+	ring     []DeadLetter
+	total    uint64
+	loggedAt time.Time // when the last one was logged
 }
 
 func newDeadLetters(n int, wall func() time.Time) *DeadLetters {
@@ -47,7 +47,7 @@ func (l *DeadLetters) add(d *protocol.Deliver, why string) bool {
 		Type:   sharding.TypeName(strings.Clone(string(d.Type))),
 		Shard:  d.Shard,
 		Entity: strings.Clone(d.Entity),
-		Sender: lasting(d.Sender, sharding.Member{}),
+		Sender: cloneMember(d.Sender, sharding.Member{}),
 		Mode:   d.Mode.String(),
 		Reason: why,
 		Bytes:  len(d.Payload),
@@ -65,14 +65,14 @@ func (l *DeadLetters) keep(e DeadLetter) bool {
 		l.ring[l.total%uint64(cap(l.ring))] = e
 	}
 	l.total++
-	if now.Sub(l.said) < logEvery {
+	if now.Sub(l.loggedAt) < logEvery {
 		return false
 	}
-	l.said = now
+	l.loggedAt = now
 	return true
 }
 
-// List gives what is kept, oldest first, and how many there have been in all.
+// List returns what is kept, oldest first, and how many there have been in all.
 func (l *DeadLetters) List() ([]DeadLetter, uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/storage/replication"
 )
 
-// Disk is the store on this node's disk, as the coordinator wants to know it.
+// Disk is the store on this node's disk, as the session reports it to the coordinator.
 type Disk interface {
 	// Count says how far the store has come.
 	Count() protocol.StoreCount
@@ -23,21 +23,21 @@ type Disk interface {
 	Refuses() error
 }
 
-// Copies keeps the copies of shards equal, by the map. None of its methods may block.
-type Copies interface {
+// Replication keeps the replicas of shards equal, as the map assigns them. None of its methods may block.
+type Replication interface {
 	MapChanged(replication.MapChanged)
 	MapAdvanced(replication.MapAdvanced)
 	Upgrade()
 	Measure(*protocol.NodeLoad)
 }
 
-// tellCopies passes on a change of the map, before the region hears of it and opens a log.
-func (p *Plane) tellCopies(c session.ToRegion) {
+// notifyReplication passes on a change of the map, before the region hears of it and opens a log.
+func (p *Plane) notifyReplication(c session.ToRegion) {
 	changed, is := c.Event.(session.MapChanged)
 	if is && p.cfg.OnShards != nil {
 		p.cfg.OnShards(c.Type, changed.Records)
 	}
-	if !is || p.cfg.Copies == nil {
+	if !is || p.cfg.Replication == nil {
 		return
 	}
 	for _, g := range p.cfg.Session.Regions {
@@ -46,7 +46,7 @@ func (p *Plane) tellCopies(c session.ToRegion) {
 			if ev.KeySeparator = p.session.KeySeparator(c.Type); changed.Layout != nil {
 				ev.Initial = changed.Layout.Initial()
 			}
-			p.cfg.Copies.MapChanged(ev)
+			p.cfg.Replication.MapChanged(ev)
 		}
 	}
 }
@@ -59,12 +59,12 @@ func (p *Plane) ToLeader(m protocol.Message) {
 	}
 }
 
-// beginAgain is the pause before a store is told again to begin.
-const beginAgain = 200 * time.Millisecond
+// beginRetry is the pause before a store is told again to begin.
+const beginRetry = 200 * time.Millisecond
 
-// tellCount tells the session how far the store has come, if that has changed. It precedes each event, so that a
+// reportStoreCount gives the session the count of the store, if that has changed. It precedes each event, so that a
 // renewal has the count of all that has left this node before.
-func (p *Plane) tellCount() {
+func (p *Plane) reportStoreCount() {
 	if p.cfg.Disk == nil {
 		return
 	}
@@ -90,7 +90,7 @@ func (p *Plane) beginStore(start uint64) {
 			p.cfg.Logger.Warn("this node gets no lease until its store accepts writes", "error", err)
 		}
 		select {
-		case <-time.After(beginAgain):
+		case <-time.After(beginRetry):
 		case <-p.ctx.Done():
 			return
 		}

@@ -157,7 +157,7 @@ func TestFramesThatComeTogether(t *testing.T) {
 	}
 }
 
-// A word about a sender's numbers that nobody here can use is dropped and counted, and makes no region.
+// A notice about a sender's numbers that nobody here can use is dropped and counted, and makes no region.
 func TestClaimsAboutNothing(t *testing.T) {
 	w := newWorld(t, "a", "c*")
 	c := w.node("c")
@@ -197,7 +197,7 @@ func (p *picky) SendData(sharding.Member, []byte) error { return nil }
 func (p *picky) ReachData(sharding.Member)              {}
 
 // A renewal whose load is too large goes without it: the lease counts, the load is a hint.
-func TestRenewalWithoutRoomForTheLoad(t *testing.T) {
+func TestRenewalWhoseLoadDoesNotFit(t *testing.T) {
 	w := newWorld(t, "a")
 	s := &picky{most: 1000}
 	n := w.start(sharding.Member{

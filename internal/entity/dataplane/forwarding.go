@@ -12,8 +12,8 @@ import (
 // A former owner forwards a shard's backlog in one step, and that may be more than the send queue holds. These
 // messages were accepted, so the step waits for the queue. That blocks the region, and is therefore bounded.
 const (
-	forwardWait = 2 * time.Second  // of one step
-	forwardRest = 10 * time.Second // without waiting, after a step has waited in vain
+	forwardWait    = 2 * time.Second  // of one step
+	forwardBackoff = 10 * time.Second // without waiting, after a step's wait has timed out
 )
 
 const (
@@ -28,14 +28,14 @@ func (s *shell) send(c *region.Transmit) error {
 		return err
 	}
 	if s.waitUntil.IsZero() { // once a step has waited, the frames behind the backlog wait too
-		if d, ok := c.Message.(*protocol.Deliver); !ok || d.Hops == 0 || time.Now().Before(s.restUntil) {
+		if d, ok := c.Message.(*protocol.Deliver); !ok || d.Hops == 0 || time.Now().Before(s.backoffUntil) {
 			return err
 		}
 		s.waitUntil = time.Now().Add(forwardWait)
 	}
 	for isQueueFull(err) && s.p.ctx.Err() == nil {
 		if !time.Now().Before(s.waitUntil) {
-			s.restUntil = time.Now().Add(forwardRest)
+			s.backoffUntil = time.Now().Add(forwardBackoff)
 			break
 		}
 		time.Sleep(backlogRetry)
@@ -73,8 +73,8 @@ func (s *shell) hasToForward(ctx context.Context) bool {
 // the shard's backlog would wait in the buffer, and be lost when this node exits.
 func (p *Plane) hasSuccessor(t protocol.RegionInfo, shard sharding.ShardID) (found bool) {
 	p.call(func() {
-		home := p.session.Record(t.Type, shard)
-		found = home.HasSuccessor(t.Type, t.Persistence == protocol.PersistEmbedded, p.session.Members())
+		record := p.session.Record(t.Type, shard)
+		found = record.HasSuccessor(t.Type, t.Persistence == protocol.PersistEmbedded, p.session.Members())
 	})
 	return found
 }

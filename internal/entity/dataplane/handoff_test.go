@@ -106,7 +106,7 @@ func TestBacklogFollowsItsShard(t *testing.T) {
 		assert.Equal(t, want, log.got)
 		for _, n := range nodes {
 			assert.Zero(t, n.Counters().DeadLetters.Load())
-			messages, _ := n.Room().Used()
+			messages, _ := n.Budget().Used()
 			assert.Zero(t, messages)
 		}
 	})

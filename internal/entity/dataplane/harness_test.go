@@ -433,7 +433,7 @@ func (w *world) owner(id string) (owner *node, rec protocol.ShardRecord) {
 	require.Eventually(w.t, func() bool {
 		var agreed protocol.ShardRecord
 		for i, n := range w.all() {
-			rec = n.Home("t", s)
+			rec = n.Record("t", s)
 			if rec.State != protocol.Homed || i > 0 && (rec.Epoch != agreed.Epoch || rec.Owner != agreed.Owner) {
 				return false
 			}
@@ -454,7 +454,7 @@ func (w *world) move(id string, to *node) {
 	require.Eventually(w.t, func() bool { owner, _ := w.owner(id); return owner == to }, patience, poll)
 }
 
-// other gives a node that hosts and is not n.
+// other returns a node that hosts and is not n.
 func (w *world) other(n *node) *node {
 	for _, o := range w.all() {
 		if o != n && len(o.cfg.Types) > 0 {

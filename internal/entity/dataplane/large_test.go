@@ -96,14 +96,14 @@ func TestFloodLeavesBufferSpace(t *testing.T) {
 		ids[sharding.ShardOf(id, 2)] = append(ids[sharding.ShardOf(id, 2)], id)
 	}
 	refused := func(count int, id func(i int) string) uint64 {
-		before := n.Room().Refused()
+		before := n.Budget().Refused()
 		for i := range count {
 			require.NoError(t, n.Tell("t", id(i), make([]byte, 1000), protocol.Command{}))
 		}
 		handled := make(chan struct{})
 		n.shell("t").inbox.Put(regionItem{call: func() { close(handled) }})
 		<-handled
-		return n.Room().Refused() - before
+		return n.Budget().Refused() - before
 	}
 	assert.NotZero(t, refused(1500, func(int) string { return ids[0][0] }))
 	assert.Zero(t, refused(20, func(int) string { return ids[0][1] }), "another entity of the shard")

@@ -7,9 +7,9 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// A region gives messages only to streams that stand. It takes a member to be reachable until it is told otherwise;
-// so its shell tells it, of each member that it hears of, whether there is a stream. What it then keeps has a way
-// out: PeerUp, the shard's next home, or its deadline.
+// A region sends messages only on open streams. It assumes that a member is reachable until it is told otherwise, so
+// its shell tells it, for each new member, whether there is a stream. A message without one is buffered until PeerUp,
+// the shard's next owner, or its deadline.
 
 // PeerClosed says that the data stream from a peer has ended.
 func (p *Plane) PeerClosed(m sharding.Member) {
@@ -17,13 +17,13 @@ func (p *Plane) PeerClosed(m sharding.Member) {
 	p.toAll(region.PeerClosed{Peer: m})
 }
 
-// PeerOpened says that a data stream from a peer stands.
+// PeerOpened says that a data stream from a peer is open.
 func (p *Plane) PeerOpened(m sharding.Member) { p.streamOpened(stream{peer: m, inbound: true}) }
 
 // PeerDown says that the data stream to a peer has ended, or that none has come about.
 func (p *Plane) PeerDown(m sharding.Member) {
-	p.linking.Lock()
-	defer p.linking.Unlock()
+	p.linkMu.Lock()
+	defer p.linkMu.Unlock()
 	if p.isLinked(m) {
 		p.streamBroke(stream{peer: m})
 	}
@@ -31,19 +31,19 @@ func (p *Plane) PeerDown(m sharding.Member) {
 	p.toAll(region.PeerDown{Peer: m})
 }
 
-// PeerUp says that a data stream to a peer stands.
+// PeerUp says that a data stream to a peer is open.
 func (p *Plane) PeerUp(m sharding.Member) {
-	p.linking.Lock()
-	defer p.linking.Unlock()
+	p.linkMu.Lock()
+	defer p.linkMu.Unlock()
 	p.streamOpened(stream{peer: m})
 	p.link(m, true)
 	p.toAll(region.PeerUp{Peer: m})
 }
 
-func (p *Plane) link(m sharding.Member, stands bool) {
+func (p *Plane) link(m sharding.Member, open bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if stands {
+	if open {
 		p.linked[m] = true
 	} else {
 		delete(p.linked, m)
@@ -62,20 +62,20 @@ func (s *shell) introduce(ev region.Event) []region.Command {
 	var m sharding.Member
 	switch ev := ev.(type) {
 	case session.MemberGone:
-		delete(s.met, ev.Member)
+		delete(s.introduced, ev.Member)
 		return nil
 	case session.MemberCame:
-		delete(s.met, ev.Member) // the region may have forgotten it since
+		delete(s.introduced, ev.Member) // the region may have forgotten it since
 		m = ev.Member
 	case session.Ordered:
-		if home, ok := ev.Directive.(*protocol.ShardHome); ok { // it may be ahead of the map
-			m = home.Shard.Owner
+		if located, ok := ev.Directive.(*protocol.ShardHome); ok { // it may be ahead of the map
+			m = located.Shard.Owner
 		}
 	}
-	if m.IsZero() || m == s.p.cfg.Session.Self || s.met[m] {
+	if m.IsZero() || m == s.p.cfg.Session.Self || s.introduced[m] {
 		return nil
 	}
-	s.met[m] = true
+	s.introduced[m] = true
 	if s.p.isLinked(m) {
 		return nil
 	}

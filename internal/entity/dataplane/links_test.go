@@ -35,7 +35,7 @@ func (w *world) lose(n *node) {
 	w.coord.inbox.Put(coordinator.MemberSeen{Member: n.self, Status: coordinator.MemberFailed})
 }
 
-// on gives an id of an entity whose shard a node has.
+// on returns an id of an entity whose shard a node has.
 func (w *world) on(n *node, not ...string) string {
 	w.t.Helper()
 	for i := 0; ; i++ {
@@ -46,11 +46,11 @@ func (w *world) on(n *node, not ...string) string {
 	}
 }
 
-// A message for a node that died before this one had a connection to it goes to the shard's next home, in order, told
+// A message for a node that died before this one had a connection to it goes to the shard's next owner, in order, told
 // or asked.
 func TestFirstMessagesToADeadNodeAreDelivered(t *testing.T) {
 	w := newWorld(t, "a", "b", "c*")
-	for i := range 4 * shards { // all have a home
+	for i := range 4 * shards { // all have an owner
 		_, err := w.node("a").ask(t, fmt.Sprint("e", i), probeMsg{})
 		require.NoError(t, err)
 	}
@@ -172,11 +172,11 @@ func TestAsksThatWereHandedOnOutliveTheirNode(t *testing.T) {
 	_, now := w.owner("e")
 	require.Greater(t, now.Epoch, rec.Epoch)
 	n, reply := c.asks.Begin()
-	c.asks.Note(n, way{to: from.self, typ: "t", shard: rec.Shard, epoch: rec.Epoch})
+	c.asks.Note(n, destination{to: from.self, typ: "t", shard: rec.Shard, epoch: rec.Epoch})
 	c.Gone(from.self)
 	c.call(func() {}) // behind Gone
 	assert.Empty(t, reply)
-	c.asks.Note(n, way{to: to.self, typ: "t", shard: rec.Shard, epoch: now.Epoch})
+	c.asks.Note(n, destination{to: to.self, typ: "t", shard: rec.Shard, epoch: now.Epoch})
 	c.Gone(to.self)
 	assert.Equal(t, statusGone, (<-reply).Status)
 }

@@ -30,8 +30,8 @@ type throttle struct {
 	err error // the owner's latest refusal
 }
 
-// learn takes in the failure of a caller's ask. It may block.
-func (s *shell) learn(shard sharding.ShardID, timeout time.Duration, r *protocol.Reply, err error) {
+// noteRefusal records the failure of a caller's ask. It may block.
+func (s *shell) noteRefusal(shard sharding.ShardID, timeout time.Duration, r *protocol.Reply, err error) {
 	if r.Status != protocol.StatusUnavailable || reason.Code(r.Reason) != reason.Overloaded || r.Wait == 0 {
 		return
 	}

@@ -143,7 +143,7 @@ func (p *Plane) Mailbox(t sharding.TypeName, id string) entity.Mailbox {
 // Owner returns the owner of an entity's shard, or the zero Member.
 func (p *Plane) Owner(t sharding.TypeName, id string) sharding.Member {
 	if s := p.shell(t); s != nil {
-		return p.Home(t, s.shardOf(id)).Owner
+		return p.Record(t, s.shardOf(id)).Owner
 	}
 	return sharding.Member{}
 }

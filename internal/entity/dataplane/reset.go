@@ -97,16 +97,16 @@ func (p *Plane) endLostAsks(peer sharding.Member, forwarded []forwardedAsk) {
 	}
 	end := func() {
 		isBack := p.isLinked(peer)
-		p.asks.LoseIf(func(w way) bool {
+		p.asks.LoseIf(func(w destination) bool {
 			if w.resets >= count {
 				return false
 			}
-			home := p.session.Record(w.typ, w.shard)
-			if home.Epoch <= w.epoch {
+			record := p.session.Record(w.typ, w.shard)
+			if record.Epoch <= w.epoch {
 				return w.to == peer
 			}
 			// A former owner that exits has forwarded its asks, and their replies come from the new one.
-			return home.Owner == peer || w.to == peer && (isBack || home.Chain > w.epoch)
+			return record.Owner == peer || w.to == peer && (isBack || record.Chain > w.epoch)
 		}, unknown)
 		for _, f := range forwarded {
 			unknown.Ask = f.ask

@@ -30,7 +30,7 @@ func (p *Plane) endRevokedAsks(c session.ToRegion) {
 		return
 	}
 	time.AfterFunc(revokedGrace, func() {
-		p.asks.LoseIf(func(w way) bool { return w.typ == c.Type && w.epoch < chains[w.shard] }, protocol.Reply{
+		p.asks.LoseIf(func(w destination) bool { return w.typ == c.Type && w.epoch < chains[w.shard] }, protocol.Reply{
 			Status: protocol.StatusUnknown, Payload: []byte("the shard was revoked from its owner before the reply"),
 		})
 	})
@@ -48,14 +48,14 @@ func (p *Plane) endFailedOverAsks(members []protocol.MemberRecord) {
 	if len(suspects) == 0 {
 		return
 	}
-	p.asks.LoseIf(func(w way) bool {
+	p.asks.LoseIf(func(w destination) bool {
 		if !slices.Contains(suspects, w.to) {
 			return false
 		}
-		home := p.session.Record(w.typ, w.shard)
-		if home.Epoch > w.epoch {
-			return home.Chain > w.epoch // otherwise it was handed off
+		record := p.session.Record(w.typ, w.shard)
+		if record.Epoch > w.epoch {
+			return record.Chain > w.epoch // otherwise it was handed off
 		}
-		return home.State != protocol.Homed && home.State != protocol.Moving
+		return record.State != protocol.Homed && record.State != protocol.Moving
 	}, protocol.Reply{Status: protocol.StatusUnknown, Payload: []byte("the shard's owner failed before it replied")})
 }

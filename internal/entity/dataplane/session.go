@@ -17,8 +17,8 @@ type sessionItem struct {
 	call  func()
 }
 
-// own is the session's goroutine.
-func (p *Plane) own() {
+// runSession is the session's goroutine.
+func (p *Plane) runSession() {
 	defer p.wg.Done()
 	for {
 		items, ok := p.inbox.Take()
@@ -37,14 +37,14 @@ func (p *Plane) own() {
 	}
 }
 
-// noteAuthority shows those who send what the session has heard from the leader.
+// noteAuthority publishes to senders what the session has heard from the leader.
 func (p *Plane) noteAuthority() {
 	if a := p.session.Authority(); a.Heard > 0 {
 		p.leaderless.Store(int64(a.Heard.Add(2 * a.Timeout)))
 		if a.LeaseUntil > 0 { // the version comes with the first lease
 			first := p.active.Swap(uint32(a.Active)) == 0
-			if first && p.cfg.Copies != nil {
-				p.cfg.Copies.Upgrade()
+			if first && p.cfg.Replication != nil {
+				p.cfg.Replication.Upgrade()
 			}
 		}
 	}
@@ -68,8 +68,8 @@ func (p *Plane) Following() (leader sharding.Member, version uint8) {
 	return leader, uint8(p.active.Load())
 }
 
-// routine says that an event comes again and again, also to a node on which nothing happens.
-func routine(ev session.Event) bool {
+// isPeriodic reports whether an event recurs even on an idle node.
+func isPeriodic(ev session.Event) bool {
 	switch ev.(type) {
 	case session.Ticked, session.LeaderHinted, session.LoadMeasured:
 		return true
@@ -78,12 +78,12 @@ func routine(ev session.Event) bool {
 }
 
 func (p *Plane) step(ev session.Event) {
-	p.tellCount()
+	p.reportStoreCount()
 	commands := p.session.Step(p.cfg.Now(), ev)
 	p.held.Store(p.session.Held()) // before the regions start shards
 	p.followLosses()               // likewise
-	if !routine(ev) || len(commands) > 0 {
-		p.stirred.Store(true)
+	if !isPeriodic(ev) || len(commands) > 0 {
+		p.busy.Store(true)
 	}
 	for _, c := range commands {
 		p.do(c)
@@ -97,18 +97,18 @@ func (p *Plane) do(c session.Command) {
 	case session.SendLeader:
 		p.sendControl(c.To, c.Message)
 	case session.ToRegion:
-		p.tellCopies(c)
+		p.notifyReplication(c)
 		p.inherit(c)
 		p.endRevokedAsks(c)
 		p.toRegions(c)
 	case session.DropDirective:
 		p.counts.Dropped[int(c.Reason)%len(p.counts.Dropped)].Add(1)
 		level := slog.LevelWarn
-		// an answer that comes after a change of leader, or twice: it extends nothing, and nobody meant harm
+		// an answer that comes after a change of leader, or twice: it extends nothing, and is harmless
 		if c.Reason == session.DropRenewal {
 			level = slog.LevelDebug
 		}
-		// who floods must not fill the disk
+		// a peer that floods must not fill the disk
 		if ok, hidden := p.refused.Pass(fmt.Sprint(c.From.Node, "|", c.Kind, "|", c.Reason)); ok {
 			p.cfg.Logger.Log(
 				context.Background(),
@@ -180,7 +180,7 @@ func (p *Plane) sendControl(to sharding.Member, m protocol.Message) {
 	if err == nil {
 		err = p.cfg.Sender.SendControl(to, frame)
 	}
-	// the lease must not lapse for want of room for a hint
+	// the lease must not lapse because a load report does not fit into the frame
 	if r, ok := m.(*protocol.Renew); ok && err != nil && (r.Load != nil || r.Backup != nil) {
 		bare := *r
 		bare.Load, bare.Backup = withoutShards(r.Load), nil
@@ -261,16 +261,17 @@ func (p *Plane) Drain(ctx context.Context, handOff bool) error {
 	}
 }
 
-// Forsake fails the messages that wait here for a shard of a type: the node shuts down, and no other can take one.
-func (p *Plane) Forsake(t sharding.TypeName) {
-	if _, was := p.forsaken.Swap(t, nil); !was {
+// MarkNoSuccessor records that this node is shutting down, and that no other node can take the shards of a type. The
+// messages that wait here for such a shard fail.
+func (p *Plane) MarkNoSuccessor(t sharding.TypeName) {
+	if _, was := p.noSuccessor.Swap(t, nil); !was {
 		p.toRegions(session.ToRegion{Type: t, Event: region.Forsaken{}})
 	}
 }
 
-// Forsaken reports whether Forsake was called for a type.
-func (p *Plane) Forsaken(t sharding.TypeName) bool {
-	_, is := p.forsaken.Load(t)
+// NoSuccessor reports whether MarkNoSuccessor was called for a type.
+func (p *Plane) NoSuccessor(t sharding.TypeName) bool {
+	_, is := p.noSuccessor.Load(t)
 	return is
 }
 

@@ -31,7 +31,7 @@ func TestCallersNodeRefusesForAnOverloadedOwner(t *testing.T) {
 			r := refusalReply(0, protocol.StatusUnavailable, why)
 			_, err := n.outcome(s.typ, s.shardOf(busy), r)
 			require.ErrorIs(t, err, sharding.ErrOverloaded)
-			s.learn(s.shardOf(busy), 2*time.Second, &r, err)
+			s.noteRefusal(s.shardOf(busy), 2*time.Second, &r, err)
 		}
 		ask := func(id string, timeout time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)

@@ -33,14 +33,14 @@ type shell struct {
 	runtime  *entity.Runtime
 	inbox    *queue.Queue[regionItem]
 
-	_ cpu.CacheLinePad // all senders read what is above, while the one at work writes what is below
+	_ cpu.CacheLinePad // all senders read what is above, while the goroutine in the region writes what is below
 
-	ticking atomic.Bool              // a tick waits in the inbox: others must not pile up behind it
-	out     []region.Command         // reused
-	frame   []byte                   // reused
-	met     map[sharding.Member]bool // members of which the region knows whether there is a stream to them
+	ticking    atomic.Bool              // a tick waits in the inbox: others must not pile up behind it
+	out        []region.Command         // reused
+	frame      []byte                   // reused
+	introduced map[sharding.Member]bool // members of which the region knows whether there is a stream to them
 
-	waitUntil, restUntil time.Time // see forwarding.go
+	waitUntil, backoffUntil time.Time // see forwarding.go
 
 	_            cpu.CacheLinePad
 	latencies    Latencies
@@ -73,14 +73,14 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 	if s := p.regions[t.Info.Type]; s != nil || p.closed {
 		return s
 	}
-	share := p.room.Share()
+	share := p.budget.Share()
 	s := &shell{
-		p:     p,
-		typ:   t.Info.Type,
-		hosts: t.Info.Hosts,
-		proxy: t.Proxy,
-		met:   map[sharding.Member]bool{},
-		inbox: queue.NewWeighed[regionItem](inboxLimit, inboxBytes),
+		p:          p,
+		typ:        t.Info.Type,
+		hosts:      t.Info.Hosts,
+		proxy:      t.Proxy,
+		introduced: map[sharding.Member]bool{},
+		inbox:      queue.NewWeighed[regionItem](inboxLimit, inboxBytes),
 	}
 	var deadline *leasegate.Deadline
 	if t.Info.NeedsShortLease() {
@@ -110,8 +110,8 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Reply:      s.answer,
 			Stopped:    s.stopped,
 			Returned:   s.returned,
-			NotStarted: p.unbegun,
-			Misfit:     p.letter,
+			NotStarted: p.notStarted,
+			Misfit:     p.deadLetter,
 			Panicked:   p.panicked,
 			Store:      t.Store,
 			Habits:     t.Habits,
@@ -144,7 +144,7 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 	p.regions[t.Info.Type] = s
 	p.byType.Store(newByType(p.regions))
 	p.wg.Add(1)
-	go s.own()
+	go s.loop()
 	return s
 }
 
@@ -158,8 +158,8 @@ func (s *shell) advanceSplit(step protocol.SplitStep) {
 	s.p.ToLeader(&protocol.AdvanceSplits{Type: s.typ, Steps: []protocol.SplitStep{step}})
 }
 
-// own is the region's goroutine. It handles what came while somebody was at work, and all that is no message.
-func (s *shell) own() {
+// loop is the region's goroutine. It handles the messages that came while the region was busy, and all other events.
+func (s *shell) loop() {
 	defer s.p.wg.Done()
 	for {
 		items, ok := s.inbox.Take()
@@ -176,7 +176,7 @@ func (s *shell) own() {
 	}
 }
 
-// handleSome handles the first items, and says how many. Messages in a row share one look at the clock, and their
+// handleSome handles the first items, and says how many. Messages in a row share one reading of the clock, and their
 // entities are woken together. Anything else may take long, and is handled alone.
 func (s *shell) handleSome(items []regionItem) (n int) {
 	if s.p.ctx.Err() != nil { // Close: what waits is worth nothing any more, and may take long
@@ -189,7 +189,7 @@ func (s *shell) handleSome(items []regionItem) (n int) {
 		return 1
 	}
 	s.hold()
-	for ; n < min(len(items), glance) && items[n].isData(); n++ {
+	for ; n < min(len(items), maxGroup) && items[n].isData(); n++ {
 		s.handle(now, &items[n])
 	}
 	s.release()
@@ -202,7 +202,7 @@ func (s *shell) handle(now sharding.Instant, it *regionItem) {
 		s.do(s.region.Arrive(now, it.from, it.deliver, s.out[:0]))
 	case it.submits():
 		s.do(s.region.Submit(now, &it.submit, s.out[:0]))
-	case it.answer != nil: // it leaves only after a look at the clock of its own
+	case it.answer != nil: // it leaves only after its own reading of the clock
 		s.do(s.region.Answer(s.p.cfg.Now(), it.answer, s.out[:0]))
 	case it.call != nil:
 		it.call()
@@ -219,18 +219,19 @@ func (s *shell) handle(now sharding.Instant, it *regionItem) {
 // whoever the caller is: some catch panics, and would leave the region to nobody.
 func (s *shell) leave() {
 	if broken := recover(); broken != nil {
-		end(broken)
+		crash(broken)
 	}
 	s.inbox.Leave()
 }
 
-func end(broken any) {
+// crash ends the process with a panic that no caller can recover from.
+func crash(broken any) {
 	text := fmt.Sprintf("%v\n%s", broken, debug.Stack())
 	go func() { panic(text) }()
 	select {}
 }
 
-// hold and release go round messages that come together: see entity.Runtime.
+// hold and release enclose messages that come together: see entity.Runtime.
 func (s *shell) hold() {
 	if s.runtime != nil {
 		s.runtime.Hold()
@@ -260,8 +261,8 @@ func (s *shell) returned(shard sharding.ShardID, epoch sharding.Epoch, messages 
 
 func (p *Plane) panicked() { p.counts.Panics.Add(1) }
 
-// tick has the region look at the time, unless it is to do so already. Where nobody is at work that wakes nobody: who
-// sends meanwhile would have to leave that to the region's goroutine.
+// tick gives the region a tick, unless one is queued already. It steps an idle region itself: if it woke the region's
+// goroutine, the senders that come meanwhile would have to queue their messages too.
 func (s *shell) tick() {
 	if s.inbox.Enter() {
 		defer s.leave()
@@ -273,7 +274,7 @@ func (s *shell) tick() {
 	}
 }
 
-// drop ends what waited when the plane was closed. A message was surely not begun, so its sender need not run into a
+// drop ends what waited when the plane was closed. A message has not started, so its sender need not run into a
 // time-out.
 func (s *shell) drop(it *regionItem) {
 	switch {
@@ -313,7 +314,7 @@ func (s *shell) run(c region.Command) {
 		s.transmit(c)
 	case *region.DeliverLocal:
 		if d := c.Deliver; d.Mode != protocol.Tell && d.Sender == s.p.cfg.Session.Self {
-			s.p.asks.Note(d.Ask, way{typ: d.Type, shard: c.Shard, epoch: c.Epoch})
+			s.p.asks.Note(d.Ask, destination{typ: d.Type, shard: c.Shard, epoch: c.Epoch})
 		}
 		s.runtime.Deliver(c.Shard, c.Epoch, c.Deliver)
 	case region.StartLocal:
@@ -349,7 +350,7 @@ func (s *shell) run(c region.Command) {
 		s.p.undelivered(c.Deliver, c.Reason)
 	case region.DropClaim:
 		s.p.counts.Claims.Add(1)
-		s.p.sayBad(
+		s.p.warnBadFrame(
 			"ignored a sequence update: a peer reported too many unknown senders",
 			c.From, "sender", c.Sender,
 		)
@@ -428,7 +429,7 @@ func (b *byType) find(t sharding.TypeName) *shell {
 	return b.all[t]
 }
 
-// region gives the shell of a type: one that the node has, or a proxy for one that only others have. The error is
+// region returns the shell of a type: one that the node has, or a proxy for one that only others have. The error is
 // ErrNoType for a type that the cluster does not know, and ErrUnavailable while this node cannot tell: it has no map
 // yet, or it is stopping.
 func (p *Plane) region(t sharding.TypeName) (*shell, error) {

@@ -21,19 +21,19 @@ type shortLease struct {
 	wake     chan struct{}
 	ttl      atomic.Int64 // of the long lease while short leases are on, and otherwise 0
 
-	holding sync.Mutex
-	holder  *lease.Holder
+	holderMu sync.Mutex
+	holder   *lease.Holder
 
-	voting sync.Mutex
-	voter  *lease.Voter
+	voterMu sync.Mutex
+	voter   *lease.Voter
 }
 
 func (l *shortLease) init() {
-	l.wake, l.deadline = make(chan struct{}, 1), leasegate.New(l.rouse)
+	l.wake, l.deadline = make(chan struct{}, 1), leasegate.New(l.wakePinger)
 	l.holder, l.voter = lease.NewHolder(lease.Mutations{}), lease.NewVoter(lease.Mutations{})
 }
 
-func (l *shortLease) rouse() {
+func (l *shortLease) wakePinger() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -43,14 +43,14 @@ func (l *shortLease) rouse() {
 // FastFailover returns the TTL of the long lease while short leases are on, and otherwise 0.
 func (p *Plane) FastFailover() time.Duration { return time.Duration(p.short.ttl.Load()) }
 
-// hold changes the holder, publishes its deadline, and resumes what has waited for it.
-func (p *Plane) hold(change func(h *lease.Holder, now sharding.Instant)) {
+// updateHolder changes the holder, publishes its deadline, and resumes what has waited for it.
+func (p *Plane) updateHolder(change func(h *lease.Holder, now sharding.Instant)) {
 	l := &p.short
-	l.holding.Lock()
+	l.holderMu.Lock()
 	now := p.cfg.Now()
 	change(l.holder, now)
 	resume := l.deadline.Set(now, l.holder.Deadline())
-	l.holding.Unlock()
+	l.holderMu.Unlock()
 	for i := 0; resume && i < len(l.shells); i++ {
 		l.shells[i].runtime.Resume()
 		l.shells[i].inbox.Put(regionItem{event: region.ShortLeaseRenewed{}})
@@ -63,8 +63,8 @@ func (p *Plane) afterRegions(change func(h *lease.Holder, now sharding.Instant))
 	left.Store(int32(len(p.short.shells)))
 	done := func() {
 		if left.Add(-1) == 0 && p.ctx.Err() == nil { // a closed plane drops its regions' events
-			p.hold(change)
-			p.short.rouse()
+			p.updateHolder(change)
+			p.short.wakePinger()
 		}
 	}
 	for _, s := range p.short.shells {
@@ -75,8 +75,8 @@ func (p *Plane) afterRegions(change func(h *lease.Holder, now sharding.Instant))
 // followLeases runs on the session's goroutine, after the regions were given a revision of the map.
 func (p *Plane) followLeases(revision uint64, members []protocol.MemberRecord) {
 	p.afterRegions(func(h *lease.Holder, _ sharding.Instant) { h.Applied(revision) })
-	p.short.voting.Lock()
-	defer p.short.voting.Unlock()
+	p.short.voterMu.Lock()
+	defer p.short.voterMu.Unlock()
 	p.short.voter.Forget(p.cfg.Now(), revision, members)
 }
 
@@ -100,7 +100,7 @@ func (p *Plane) ping() {
 			voters  protocol.LeaseVoters
 			starved bool
 		)
-		p.hold(func(h *lease.Holder, now sharding.Instant) {
+		p.updateHolder(func(h *lease.Holder, now sharding.Instant) {
 			ping, next = h.Tick(now, p.short.deadline.Needed())
 			voters, starved = h.Voters(), h.Starved(now)
 		})
@@ -143,20 +143,20 @@ func (p *Plane) HandleLease(from sharding.Member, frame []byte) error {
 
 func (p *Plane) leaseFrame(from sharding.Member, f lease.Frame) {
 	if f.Promise {
-		p.hold(func(h *lease.Holder, now sharding.Instant) { h.Promised(now, from, f) })
+		p.updateHolder(func(h *lease.Holder, now sharding.Instant) { h.Promised(now, from, f) })
 		return
 	}
-	p.short.voting.Lock()
+	p.short.voterMu.Lock()
 	promise := p.short.voter.Promise(p.cfg.Now(), from, f)
-	p.short.voting.Unlock()
+	p.short.voterMu.Unlock()
 	p.sendLease(from, promise)
 }
 
 // revoke reports to the leader as soon as this voter's earlier promises have expired.
 func (p *Plane) revoke(r *protocol.RevokeLease) {
-	p.short.voting.Lock()
+	p.short.voterMu.Lock()
 	report, wait := p.short.voter.Revoke(p.cfg.Now(), r)
-	p.short.voting.Unlock()
+	p.short.voterMu.Unlock()
 	switch {
 	case p.ctx.Err() != nil:
 	case report == nil:

@@ -25,13 +25,13 @@ func (p *Plane) tick() {
 			return
 		case <-tick.C:
 			next := tickEvery
-			if p.rests() {
-				next = restEvery
+			if p.isIdle() {
+				next = idleTickEvery
 			}
 			tick.Reset(sys.UntilNext(next))
 		}
 		now := p.cfg.Now()
-		if !p.inbox.Do(func() { p.step(session.Ticked{}) }) && !p.ticking.Swap(true) { // likewise
+		if !p.inbox.Do(func() { p.step(session.Ticked{}) }) && !p.ticking.Swap(true) { // as in shell.tick
 			p.inbox.Put(sessionItem{call: func() { p.ticking.Store(false); p.step(session.Ticked{}) }})
 		}
 		sweep := now >= sweepAt
@@ -57,10 +57,10 @@ func (p *Plane) tick() {
 	}
 }
 
-// rests says that nothing waits, and that the session has had nothing but routine since the last tick.
-func (p *Plane) rests() bool {
-	messages, _ := p.room.Used()
-	return !p.stirred.Swap(false) && messages == 0 && p.asks.Len() == 0
+// isIdle reports whether no message waits, and the session has had only periodic events since the last call.
+func (p *Plane) isIdle() bool {
+	messages, _ := p.budget.Used()
+	return !p.busy.Swap(false) && messages == 0 && p.asks.Len() == 0
 }
 
 // inherit passes the load of a shard that moves here to its runtime.
@@ -115,8 +115,8 @@ func (p *Plane) load() protocol.NodeLoad {
 	if p.cfg.Measure != nil {
 		p.cfg.Measure(&load)
 	}
-	if p.cfg.Copies != nil {
-		p.cfg.Copies.Measure(&load)
+	if p.cfg.Replication != nil {
+		p.cfg.Replication.Measure(&load)
 	}
 	return load
 }

@@ -13,19 +13,19 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// What an idle node tells itself several times a second does not keep it from resting.
-func TestRoutineLetsTheNodeRest(t *testing.T) {
+// The events that recur several times a second leave a node idle.
+func TestPeriodicEventsLeaveTheNodeIdle(t *testing.T) {
 	p := &Plane{
 		cfg:     Config{Now: func() sharding.Instant { return 1 }},
 		session: session.New(session.Config{}),
-		room:    queue.NewBudget(0, 0),
+		budget:  queue.NewBudget(0, 0),
 	}
 	for _, ev := range []session.Event{session.Ticked{}, session.LeaderHinted{}, session.LoadMeasured{}} {
 		p.step(ev)
-		require.True(t, p.rests(), "%T", ev)
+		require.True(t, p.isIdle(), "%T", ev)
 	}
 	p.step(session.MembershipChanged{})
-	require.False(t, p.rests())
+	require.False(t, p.isIdle())
 }
 
 func TestReportsContinueTheLoadOfAStartOrder(t *testing.T) {

@@ -14,8 +14,10 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// unbegun takes a message back that no entity will begin.
-func (p *Plane) unbegun(d *protocol.Deliver, why error) { p.refuse(d, protocol.StatusUnavailable, why) }
+// notStarted takes back a message that no entity will start.
+func (p *Plane) notStarted(d *protocol.Deliver, why error) {
+	p.refuse(d, protocol.StatusUnavailable, why)
+}
 
 // refuse answers an Ask that will not be delivered, wherever its sender is; a Tell becomes a dead letter.
 func (p *Plane) refuse(d *protocol.Deliver, status protocol.Status, why error) {
@@ -25,7 +27,7 @@ func (p *Plane) refuse(d *protocol.Deliver, status protocol.Status, why error) {
 	case status == protocol.StatusUnavailable && reason.Of(why) != reason.Overloaded:
 		p.undelivered(d, why.Error())
 	default: // not lost by a shutdown: it is overload, or no node could have handled it
-		p.letter(d, why.Error())
+		p.deadLetter(d, why.Error())
 	}
 }
 
@@ -43,7 +45,7 @@ func waitMillis(wait time.Duration) uint32 { return uint32(min(wait.Milliseconds
 // either, the asker runs into its time-out: the outcome is unknown to it.
 func (p *Plane) replyLost(to sharding.Member, r protocol.Reply, cause error) {
 	p.counts.SendErrors.Add(1)
-	instead := lost(r, cause)
+	instead := unsendable(r, cause)
 	frame, err := protocol.AppendFrame(nil, &instead)
 	if err == nil && r.Status == protocol.StatusOK {
 		err = p.cfg.Sender.SendData(to, frame)
@@ -54,8 +56,8 @@ func (p *Plane) replyLost(to sharding.Member, r protocol.Reply, cause error) {
 	)
 }
 
-// lost is what an asker gets in the place of an answer that cannot be sent.
-func lost(r protocol.Reply, cause error) protocol.Reply {
+// unsendable returns the reply that replaces one that cannot be sent.
+func unsendable(r protocol.Reply, cause error) protocol.Reply {
 	why := fmt.Sprintf(
 		"the entity has handled the message, but its answer of %d bytes could not be sent: %v", len(r.Payload), cause,
 	)
@@ -68,10 +70,10 @@ func (p *Plane) undelivered(d *protocol.Deliver, why string) {
 	if d.Mode == protocol.Tell && why != region.DeadLate {
 		p.lost.add(d.Type, 1)
 	}
-	p.letter(d, why)
+	p.deadLetter(d, why)
 }
 
-func (p *Plane) letter(d *protocol.Deliver, why string) {
+func (p *Plane) deadLetter(d *protocol.Deliver, why string) {
 	p.counts.DeadLetters.Add(1)
 	if p.letters.add(d, why) {
 		p.cfg.Logger.Warn(
@@ -88,7 +90,7 @@ func (p *Plane) Undelivered(l DeadLetter) {
 	}
 }
 
-// HandleUnsent takes back a data frame that surely did not leave this node. Its message ends here: an Ask in
+// HandleUnsent takes back a data frame that did not leave this node. Its message ends here: an Ask in
 // Unavailable, a Tell as a dead letter.
 func (p *Plane) HandleUnsent(to sharding.Member, frame []byte) {
 	m, err := protocol.DecodeFrame(append([]byte(nil), frame...))
@@ -120,20 +122,20 @@ func (p *Plane) HandleUnsent(to sharding.Member, frame []byte) {
 		if err != nil {
 			p.cfg.Logger.Error("cannot complete an ask of a router", "to", to, "error", err)
 		}
-	default: // replies whose asker cannot be reached, and words about numbers, which are repeated where they matter
+	default: // replies whose asker cannot be reached, and notices about numbers, which are repeated where they matter
 		p.cfg.Logger.Debug("a data frame was not sent", "to", to, "kind", m.FrameKind())
 	}
 }
 
 // Gone says that the map has lost a node, and that nothing comes from it any more: it has ended, its lease lapsed, it
 // was forgotten, or another process has its name. Asks that it has not answered end, and nobody knows how far they
-// came. Those that it had handed on with their shard go on, as do those that never left here.
+// came. Those that it had forwarded in a handoff go on, as do those that never left here.
 func (p *Plane) Gone(m sharding.Member) {
 	p.inbox.Put(sessionItem{call: func() { // it may come from the session's own goroutine
-		p.asks.LoseIf(func(w way) bool {
-			home := p.session.Record(w.typ, w.shard)
-			handedOn := home.Epoch > w.epoch && home.Chain <= w.epoch
-			return w.to == m && !handedOn
+		p.asks.LoseIf(func(w destination) bool {
+			record := p.session.Record(w.typ, w.shard)
+			forwarded := record.Epoch > w.epoch && record.Chain <= w.epoch
+			return w.to == m && !forwarded
 		}, protocol.Reply{Status: statusGone, Payload: []byte(m.Node)})
 	}})
 }
@@ -146,22 +148,22 @@ func gone(t sharding.TypeName, node []byte) error {
 	return fmt.Errorf("no reply from %s, the outcome is unknown: %w: %s", t, sharding.ErrGone, node)
 }
 
-// whomFor says for whom a shard waits.
-func (p *Plane) whomFor(t sharding.TypeName, shard sharding.ShardID) string {
-	var home protocol.ShardRecord
-	p.call(func() { home = p.session.Record(t, shard) })
+// describeStoreWait returns an error text that names the node whose store a shard waits for.
+func (p *Plane) describeStoreWait(t sharding.TypeName, shard sharding.ShardID) string {
+	var record protocol.ShardRecord
+	p.call(func() { record = p.session.Record(t, shard) })
 	return fmt.Sprintf("shard %d of %s waits for node %s, which has its state in data_dir: start it again; "+
-		"if it runs, its log says why", shard, t, home.Source.Node)
+		"if it runs, its log says why", shard, t, record.Source.Node)
 }
 
-// whyWaited says why a message waited for its shard until its deadline, as far as this node can tell.
-func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) (string, reason.Code) {
+// describeTimeout explains why a message waited for its shard until its deadline, as far as this node can tell.
+func (p *Plane) describeTimeout(t sharding.TypeName, shard sharding.ShardID) (string, reason.Code) {
 	var a session.Authority
-	var home protocol.ShardRecord
+	var record protocol.ShardRecord
 	hosts, draining, accepting := 0, 0, 0
 	p.call(func() {
 		a = p.session.Authority()
-		home = p.session.Record(t, shard)
+		record = p.session.Record(t, shard)
 		for _, m := range p.session.Members() {
 			if !slices.Contains(m.Hosts, t) {
 				continue
@@ -176,20 +178,20 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) (string, 
 	})
 	what := fmt.Sprintf("shard %d of %s was not served in time, and the message was not executed", shard, t)
 	withheld, cause := p.Withheld()
-	elsewhere := !home.Owner.IsZero() && home.Owner != p.cfg.Session.Self
+	elsewhere := !record.Owner.IsZero() && record.Owner != p.cfg.Session.Self
 	switch now := p.cfg.Now(); {
 	case withheld != "" && (!elsewhere || !a.Leads(now)):
 		return what + ": " + withheld + "; drover ready says more", cause
 	case a.Heard == 0:
-		return what + ": no coordinator has been heard from yet: " + leaderQuestions, reason.Other
+		return what + ": no coordinator has been heard from yet: " + noLeaderHint, reason.Other
 	case !a.Leads(now):
 		return fmt.Sprintf(
 			"%s: no coordinator has been heard from for %s: %s",
-			what, now.Sub(a.Heard).Round(time.Second), leaderQuestions,
+			what, now.Sub(a.Heard).Round(time.Second), noLeaderHint,
 		), reason.Other
-	case home.State != protocol.Unassigned && !home.Owner.IsZero():
-		what = fmt.Sprintf("%s: it is %s on node %s", what, home.State, home.Owner.Node)
-		if home.Owner != p.cfg.Session.Self && !p.isLinked(home.Owner) {
+	case record.State != protocol.Unassigned && !record.Owner.IsZero():
+		what = fmt.Sprintf("%s: it is %s on node %s", what, record.State, record.Owner.Node)
+		if record.Owner != p.cfg.Session.Self && !p.isLinked(record.Owner) {
 			what += ", to which this node has no connection"
 		}
 		return what, reason.Other
@@ -205,4 +207,4 @@ func (p *Plane) whyWaited(t sharding.TypeName, shard sharding.ShardID) (string, 
 	return what + ": it has no owner yet", reason.Other
 }
 
-const leaderQuestions = "is a majority of the voters up? If so, drover ready on this node says more"
+const noLeaderHint = "is a majority of the voters up? If so, drover ready on this node says more"

@@ -15,8 +15,8 @@ import (
 // SetUnreachable lists the peers that this node cannot reach while it has a partition condition. It follows each round
 // of probes.
 func (p *Plane) SetUnreachable(peers []sharding.Member) {
-	p.linking.Lock()
-	defer p.linking.Unlock()
+	p.linkMu.Lock()
+	defer p.linkMu.Unlock()
 	for _, m := range p.unreachable {
 		switch {
 		case slices.Contains(peers, m):
@@ -29,7 +29,7 @@ func (p *Plane) SetUnreachable(peers []sharding.Member) {
 	p.unreachable = peers
 	for _, m := range peers {
 		p.toAll(region.PeerUnreachable{Peer: m})
-		p.asks.LoseIf(func(w way) bool { return w.to == m }, protocol.Reply{
+		p.asks.LoseIf(func(w destination) bool { return w.to == m }, protocol.Reply{
 			Status: protocol.StatusUnknown, Payload: []byte("this node cannot reach node " + m.Node),
 		})
 	}
@@ -39,7 +39,7 @@ func (p *Plane) SetUnreachable(peers []sharding.Member) {
 // lease. Another node may then serve what this one cannot.
 func (p *Plane) CutOff() bool {
 	a := p.Authority()
-	p.linking.Lock()
-	defer p.linking.Unlock()
+	p.linkMu.Lock()
+	defer p.linkMu.Unlock()
 	return len(p.unreachable) > 0 || a.Heard > 0 && p.cfg.Now() > a.Heard.Add(a.Timeout)
 }

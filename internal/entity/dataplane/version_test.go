@@ -23,6 +23,6 @@ func (s *versionSpy) Upgrade()                          { s.upgraded.Store(true)
 func TestReplicasUpgradeWithTheLease(t *testing.T) {
 	var spy versionSpy
 	self := sharding.Member{Node: "b", Incarnation: sharding.NewIncarnation()}
-	newWorld(t, "a").start(self, true, func(c *Config) { c.Copies = &spy })
+	newWorld(t, "a").start(self, true, func(c *Config) { c.Replication = &spy })
 	require.Eventually(t, spy.upgraded.Load, patience, poll)
 }

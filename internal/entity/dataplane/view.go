@@ -40,8 +40,8 @@ func (p *Plane) mapAdvanced() {
 	p.hosts.Store(&hosts)
 	close(p.outdated)
 	p.outdated = make(chan struct{})
-	if p.cfg.Copies != nil {
-		p.cfg.Copies.MapAdvanced(replication.MapAdvanced{
+	if p.cfg.Replication != nil {
+		p.cfg.Replication.MapAdvanced(replication.MapAdvanced{
 			Cluster: p.session.ClusterID(), Revision: p.session.Revision().Index, Members: members,
 			Drops: p.session.Drops(),
 		})
@@ -52,7 +52,7 @@ func (p *Plane) mapAdvanced() {
 	p.watches.wake()
 }
 
-// Members gives the registered members as this node's map has them.
+// Members returns the registered members as this node's map has them.
 func (p *Plane) Members() (out []protocol.MemberRecord) {
 	p.call(func() { out = p.session.Members() })
 	return out
@@ -64,7 +64,7 @@ func (p *Plane) ClusterID() (id sharding.Incarnation) {
 	return id
 }
 
-// Leader gives the leader that this node follows, and its term; zero: none.
+// Leader returns the leader that this node follows, and its term; zero: none.
 func (p *Plane) Leader() (m sharding.Member, term uint64) {
 	p.call(func() { m, term = p.session.Leader() })
 	return m, term
@@ -73,33 +73,32 @@ func (p *Plane) Leader() (m sharding.Member, term uint64) {
 // Now reads the clock of leases.
 func (p *Plane) Now() sharding.Instant { return p.cfg.Now() }
 
-// Authority gives what this node knows of the leader's power, and how fresh that is.
+// Authority returns what this node knows of the leader's power, and how fresh that is.
 func (p *Plane) Authority() (a session.Authority) {
 	p.call(func() { a = p.session.Authority() })
 	return a
 }
 
-// Registered says whether the present leader has acknowledged this node, and under which revision of the map it
-// stands.
+// Registered reports whether the present leader has acknowledged this node, and returns the revision of its map.
 func (p *Plane) Registered() (ok bool, rev sharding.Revision) {
 	p.call(func() { ok, rev = p.session.Registered(), p.session.Revision() })
 	return ok, rev
 }
 
-// Types gives the types that the cluster knows, sorted.
+// Types returns the types that the cluster knows, sorted.
 func (p *Plane) Types() (out []sharding.TypeName) {
 	p.call(func() { out = p.session.Types() })
 	return out
 }
 
-// Records gives the records of all shards of a type, by number, with the revision they are of; nil for a type that
+// Records returns the records of all shards of a type, by number, with the revision they are of; nil for a type that
 // nobody knows. The session does not wait for whoever reads them.
 func (p *Plane) Records(t sharding.TypeName) (shards session.Records, rev sharding.Revision) {
 	p.call(func() { shards, rev = p.session.Snapshot(t), p.session.Revision() })
 	return shards, rev
 }
 
-// Stats gives the shards of a type that run on this node, with their entities; nil for a type that it does not host.
+// Stats returns the shards of a type that run on this node, with their entities; nil for a type that it does not host.
 func (p *Plane) Stats(t sharding.TypeName) []entity.Stats {
 	s := p.shell(t)
 	if s == nil || s.runtime == nil {
@@ -116,7 +115,7 @@ func (p *Plane) Size(t sharding.TypeName) (shards, entities int) {
 	return 0, 0
 }
 
-// EntityIDs gives the ids of a shard's live entities on this node, sorted.
+// EntityIDs returns the ids of a shard's live entities on this node, sorted.
 func (p *Plane) EntityIDs(t sharding.TypeName, shard sharding.ShardID) []string {
 	s := p.shell(t)
 	if s == nil || s.runtime == nil {

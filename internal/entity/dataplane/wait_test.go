@@ -63,7 +63,7 @@ func TestRegisteringAnAskAllocatesNothing(t *testing.T) {
 	replied := make(chan protocol.Reply, 1)
 	assert.Zero(t, testing.AllocsPerRun(1000, func() {
 		n := p.asks.BeginOn(replied)
-		p.asks.Note(n, way{typ: "t"})
+		p.asks.Note(n, destination{typ: "t"})
 		p.asks.Forget(n)
 	}))
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// watches are those who want to know when the map has advanced. Each has a channel with room for one token, which is
+// watches are those who want to know when the map has advanced. Each has a channel that buffers one token, which is
 // all that coalescing needs.
 type watches struct {
 	mu  sync.Mutex
@@ -46,7 +46,7 @@ func (w *watches) wake() {
 	}
 }
 
-// Watch gives the map of a type, now and whenever this node's map has advanced, until ctx ends or the plane is closed;
+// Watch sends the map of a type, now and whenever this node's map has advanced, until ctx ends or the plane is closed;
 // then the channel is closed. Revisions are strictly increasing. A receiver that is slow misses revisions and gets the
 // newest.
 func (p *Plane) Watch(ctx context.Context, t sharding.TypeName) <-chan sharding.MapChange {
@@ -90,7 +90,7 @@ func (p *Plane) Watch(ctx context.Context, t sharding.TypeName) <-chan sharding.
 	return out
 }
 
-// Map gives the map of a type as it is now; the zero Revision: there is no map yet. The session does not wait while
+// Map returns the map of a type as it is now; the zero Revision: there is no map yet. The session does not wait while
 // 100 000 shards are written down.
 func (p *Plane) Map(t sharding.TypeName) sharding.MapChange {
 	c := sharding.MapChange{Type: t}
@@ -114,11 +114,11 @@ func (p *Plane) Map(t sharding.TypeName) sharding.MapChange {
 				c.Shards = make([]sharding.ShardHome, 0, c.NumShards)
 			}
 			shards[r.Owner]++
-			home := sharding.ShardHome{Shard: r.Shard, Owner: r.Owner, Epoch: r.Epoch, State: r.State.String()}
+			entry := sharding.ShardHome{Shard: r.Shard, Owner: r.Owner, Epoch: r.Epoch, State: r.State.String()}
 			if r.State == protocol.Waiting {
-				home.WaitsFor = r.Source.Node
+				entry.WaitsFor = r.Source.Node
 			}
-			c.Shards = append(c.Shards, home)
+			c.Shards = append(c.Shards, entry)
 		}
 	}
 	for _, w := range workers {
@@ -135,9 +135,9 @@ func (p *Plane) Map(t sharding.TypeName) sharding.MapChange {
 	return c
 }
 
-// Want places a shard if it has no home, and returns at once. Errors: ErrNoType, ErrUnavailable, or a shard out of
-// range.
-func (p *Plane) Want(t sharding.TypeName, shard sharding.ShardID) error {
+// RequestOwner places a shard if it has no owner, and returns at once. Errors: ErrNoType, ErrUnavailable, or a shard
+// out of range.
+func (p *Plane) RequestOwner(t sharding.TypeName, shard sharding.ShardID) error {
 	s, err := p.region(t)
 	if err != nil {
 		return err
@@ -151,7 +151,7 @@ func (p *Plane) Want(t sharding.TypeName, shard sharding.ShardID) error {
 	return nil
 }
 
-// NumShards gives a type's number of shards, as it is configured here or as the map tells it. Errors: ErrNoType,
+// NumShards returns a type's number of shards, as it is configured here or as the map tells it. Errors: ErrNoType,
 // ErrUnavailable.
 func (p *Plane) NumShards(t sharding.TypeName) (uint32, error) {
 	if p.shell(t) == nil && p.IsWorkerType(t) {
@@ -193,9 +193,9 @@ func (p *Plane) ShardOf(t sharding.TypeName, id string) (sharding.ShardID, error
 	return s.shardOf(id), nil
 }
 
-// Home returns the present record of a shard, or of the parent of an alias. If that shard never had an owner,
+// Record returns the present record of a shard, or of the parent of an alias. If that shard never had an owner,
 // only Shard is set.
-func (p *Plane) Home(t sharding.TypeName, shard sharding.ShardID) (found protocol.ShardRecord) {
+func (p *Plane) Record(t sharding.TypeName, shard sharding.ShardID) (found protocol.ShardRecord) {
 	serving := shard
 	p.call(func() {
 		found = p.session.Record(t, shard)

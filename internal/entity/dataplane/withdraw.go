@@ -26,7 +26,7 @@ const (
 // abandon stops waiting for the reply to one of this node's asks, and reports whether there was none yet.
 func (s *shell) abandon(ask uint64, shard sharding.ShardID, deadline sharding.Instant) (waited bool) {
 	p := s.p
-	went, waited := p.asks.Abandon(ask)
+	sent, waited := p.asks.Abandon(ask)
 	left := deadline.Sub(p.cfg.Now())
 	if !waited || left <= 0 { // an ask that has expired is not started anyway
 		return waited
@@ -34,10 +34,10 @@ func (s *shell) abandon(ask uint64, shard sharding.ShardID, deadline sharding.In
 	w := protocol.Withdraw{
 		Type: s.typ, Shard: shard, Sender: p.cfg.Session.Self.Incarnation, Ask: ask, Deadline: withdrawalMillis(left),
 	}
-	if went.to.IsZero() {
+	if sent.to.IsZero() {
 		s.withdraw(w)
 	} else {
-		p.sendWithdrawal(went.to, w)
+		p.sendWithdrawal(sent.to, w)
 	}
 	return true
 }

@@ -65,7 +65,7 @@ func TestAskOfADepartedCallerIsNotStarted(t *testing.T) {
 			w.kinds.gate <- struct{}{}
 			caller.requireSum(t, 11*(i+1))
 		}
-		messages, bytes := owner.Room().Used()
+		messages, bytes := owner.Budget().Used()
 		assert.Zero(t, messages+bytes)
 	})
 }

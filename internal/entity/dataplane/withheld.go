@@ -10,24 +10,24 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// refusal is the latest word of a coordinator that does not take this node, but may later.
+// refusal is the latest answer of a coordinator that rejects this node, but may accept it later.
 type refusal struct {
 	brief string
 	until sharding.Instant
 }
 
-// refusalLasts is how long a refusal counts. The node asks again every half second, so a leader that is there has
+// refusalTTL is how long a refusal counts. The node asks again every half second, so a leader that is there has
 // repeated it by then.
-const refusalLasts = 5 * time.Second
+const refusalTTL = 5 * time.Second
 
-// refusedFor notes why a coordinator does not take this node. The first sentence says what is wrong; those behind it
+// refusedFor notes why a coordinator rejects this node. The first sentence says what is wrong; those behind it
 // say what to do, to an operator.
 func (p *Plane) refusedFor(r protocol.Refusal) {
 	brief, _, _ := strings.Cut(r.Detail, ". ")
-	p.refusal.Store(&refusal{brief, p.cfg.Now().Add(refusalLasts)})
+	p.refusal.Store(&refusal{brief, p.cfg.Now().Add(refusalTTL)})
 }
 
-// Refused says that a coordinator leads and does not take this node.
+// Refused says that a coordinator leads and rejects this node.
 func (p *Plane) Refused() bool {
 	r := p.refusal.Load()
 	return r != nil && p.cfg.Now() < r.until

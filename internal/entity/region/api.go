@@ -97,8 +97,8 @@ type (
 	}
 	// HomeWanted: a ShardRef was taken; the shard is placed if it has no home.
 	HomeWanted struct{ Shard sharding.ShardID }
-	// ShortLeaseRenewed says that Config.ShortLease holds again, after a check has failed. The region holds its replies
-	// back until then.
+	// ShortLeaseRenewed says that Config.ShortLease holds again, after a check has failed. The region holds its
+	// replies back until then.
 	ShortLeaseRenewed struct{}
 	// Forsaken: this node ends, and nobody is left who could take a shard. Whoever waits here for an answer hears at
 	// once that his message was not begun. Nothing ends that.

@@ -24,7 +24,8 @@ func TestAPartitionedNodeRefusesAsksForAnUnreachableOwner(t *testing.T) {
 	for down, refusals := range map[Event]int{PeerUnreachable{owner}: 1, PeerDown{owner}: 0} {
 		r := New(Config{Self: self, Type: "t", NumShards: 1, Hosts: true})
 		at := sharding.Instant(time.Second)
-		r.Step(at, session.MapChanged{Records: []protocol.ShardRecord{{State: protocol.Homed, Owner: owner, Epoch: 1}}})
+		records := []protocol.ShardRecord{{State: protocol.Homed, Owner: owner, Epoch: 1}}
+		r.Step(at, session.MapChanged{Records: records})
 		r.Step(at, down)
 		r.Step(at, partitioned{self})
 		r.Submit(at, &Submitted{Mode: protocol.Tell, Entity: "e"}, nil)

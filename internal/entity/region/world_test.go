@@ -221,7 +221,9 @@ func (w *world) leased(n *wnode, what string) {
 
 // renew extends a node's lease as of now.
 func (w *world) renew(n *wnode) {
-	n.control = append(n.control, session.Covered{Revision: sharding.Revision{Index: w.index}, Until: w.now.Add(w.ttl)})
+	n.control = append(n.control, session.Covered{
+		Revision: sharding.Revision{Index: w.index}, Until: w.now.Add(w.ttl),
+	})
 }
 
 // abort gives a moving shard back to its owner under a new epoch.

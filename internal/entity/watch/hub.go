@@ -21,7 +21,7 @@ type Plane interface {
 	CutOff() bool
 	NumShards(sharding.TypeName) (uint32, error)
 	KeySeparator(sharding.TypeName) (string, error)
-	Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
+	Record(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
 	MapAdvances() (advanced <-chan struct{}, stop func())
 	Subscribe(t sharding.TypeName, id string, notify func(ended bool)) (cancel func(), err error)
 }

@@ -65,7 +65,7 @@ func (h *Hub) subscribe(f *feed) (*subscription, error) {
 		return nil, err
 	}
 	at := place{f.key.typ, sharding.ShardOfEntity(f.key.id, separator, shards)}
-	home := h.plane.Home(at.typ, at.shard)
+	home := h.plane.Record(at.typ, at.shard)
 	if home.Owner.IsZero() {
 		return nil, errNoSubscription
 	}
@@ -80,7 +80,7 @@ func (h *Hub) subscribe(f *feed) (*subscription, error) {
 	h.mu.Unlock()
 
 	// checkHomes has not seen s if the map advanced just now.
-	if now := h.plane.Home(at.typ, at.shard); now.Owner != home.Owner || now.Epoch != home.Epoch {
+	if now := h.plane.Record(at.typ, at.shard); now.Owner != home.Owner || now.Epoch != home.Epoch {
 		h.unsubscribe(s)
 	}
 	err = rpc.UnlessCutOff(f.ctx, h.plane.CutOff, cutOffGrace, func(ctx context.Context) error {
@@ -134,7 +134,7 @@ func (h *Hub) checkHomes() {
 	}
 	h.mu.Unlock()
 	for p, subs := range byShard { // unordered: likewise
-		home := h.plane.Home(p.typ, p.shard)
+		home := h.plane.Record(p.typ, p.shard)
 		for _, s := range subs {
 			if home.Owner != s.link.to || home.Epoch != s.epoch {
 				h.unsubscribe(s)

@@ -62,7 +62,7 @@ func (f *fake) locked(do func()) {
 	do()
 }
 
-func (f *fake) Home(sharding.TypeName, sharding.ShardID) (r protocol.ShardRecord) {
+func (f *fake) Record(sharding.TypeName, sharding.ShardID) (r protocol.ShardRecord) {
 	f.locked(func() { r.Owner, r.Epoch = f.client.Self, f.epoch })
 	return r
 }

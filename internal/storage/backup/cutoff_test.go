@@ -28,7 +28,7 @@ type partitioned struct {
 func (p partitioned) CutOff() bool           { return time.Since(p.since) > 2*time.Second }
 func (partitioned) SelfPeer() transport.Peer { return transport.Peer{} }
 
-func (partitioned) Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord {
+func (partitioned) Record(sharding.TypeName, sharding.ShardID) protocol.ShardRecord {
 	return protocol.ShardRecord{State: protocol.Homed, Owner: sharding.Member{Node: "b"}}
 }
 

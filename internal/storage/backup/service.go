@@ -42,8 +42,8 @@ type Log interface {
 
 // Shards is the local view of the shard map.
 type Shards interface {
-	Home(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
-	Want(sharding.TypeName, sharding.ShardID) error
+	Record(sharding.TypeName, sharding.ShardID) protocol.ShardRecord
+	RequestOwner(sharding.TypeName, sharding.ShardID) error
 	// CutOff reports whether this node cannot reach the leader, or some of its peers.
 	CutOff() bool
 	// Held reports whether this node knows of a hold.
@@ -210,9 +210,9 @@ func (s *Service) Advance(ctx context.Context, to protocol.Restore) error {
 
 // Home implements Cluster.
 func (s *Service) Home(p journal.Place) protocol.ShardRecord {
-	home := s.data.Home(p.Type, p.Shard)
+	home := s.data.Record(p.Type, p.Shard)
 	if home.Owner.IsZero() {
-		_ = s.data.Want(p.Type, p.Shard) // the caller sees that it stays unallocated
+		_ = s.data.RequestOwner(p.Type, p.Shard) // the caller sees that it stays unallocated
 	}
 	return home
 }

@@ -11,11 +11,11 @@ import (
 
 var errReplyTooLarge = fmt.Errorf("at most %d are allowed: ask for less at a time", protocol.MaxReply)
 
-// answer takes what an entity answers, on the goroutine that ran it. The region lets it out, keeps it while the lease
-// is away, or drops it once the shard has another owner.
+// answer takes an entity's reply, on the goroutine that ran the entity. The region sends it, holds it while the lease
+// has expired, or drops it once the shard has another owner.
 func (s *shell) answer(shard sharding.ShardID, epoch sharding.Epoch, to sharding.Member, r protocol.Reply) {
 	if len(r.Payload) > protocol.MaxReply { // here, so that it does not depend on which node asked
-		r = lost(r, errReplyTooLarge)
+		r = unsendable(r, errReplyTooLarge)
 	}
 	ready := region.EffectReady{Shard: shard, Epoch: epoch, To: to, Reply: r}
 	if !s.inbox.Enter() {
@@ -42,7 +42,7 @@ func (p *Plane) reply(to sharding.Member, r protocol.Reply) {
 	}
 }
 
-// outcome is what the asker of an entity hears.
+// outcome returns what Ask returns for a reply.
 func (p *Plane) outcome(t sharding.TypeName, shard sharding.ShardID, r protocol.Reply) ([]byte, error) {
 	code := reason.Code(r.Reason)
 	switch r.Status {
@@ -62,33 +62,34 @@ func (p *Plane) outcome(t sharding.TypeName, shard sharding.ShardID, r protocol.
 	case protocol.StatusUnavailable:
 		switch code {
 		case reason.Overloaded:
-			return nil, reason.With(code, &said{sentinel: sharding.ErrOverloaded, text: string(r.Payload)})
+			return nil, reason.With(code, &detailedError{sentinel: sharding.ErrOverloaded, text: string(r.Payload)})
 		case reason.Deadline:
-			text, cause := p.whyWaited(t, shard)
-			return nil, reason.With(cause, &said{sentinel: sharding.ErrUnavailable, text: text})
+			text, cause := p.describeTimeout(t, shard)
+			return nil, reason.With(cause, &detailedError{sentinel: sharding.ErrUnavailable, text: text})
 		case reason.NoSuccessor:
 			return nil, fmt.Errorf("%w, and no other node could take shard %d of %s", errStopping, shard, t)
 		case reason.StoreOffline:
-			return nil, &said{sentinel: sharding.ErrUnavailable, text: p.whomFor(t, shard)}
+			return nil, &detailedError{sentinel: sharding.ErrUnavailable, text: p.describeStoreWait(t, shard)}
 		}
 		return nil, reason.With(code, wrapped(sharding.ErrUnavailable, r.Payload))
 	}
 	return nil, fmt.Errorf("the reply has the status %s, which this release does not know", r.Status)
 }
 
-// wrapped adds the other side's words to a sentinel, once.
+// wrapped adds the text of a reply to a sentinel, once.
 func wrapped(sentinel error, text []byte) error {
 	if len(text) == 0 || string(text) == sentinel.Error() {
 		return sentinel
 	}
-	return &said{sentinel, string(text)}
+	return &detailedError{sentinel, string(text)}
 }
 
-type said struct {
+// detailedError is an error with its own text that wraps a sentinel.
+type detailedError struct {
 	sentinel error
 	text     string
 }
 
-func (e *said) Error() string { return e.text }
+func (e *detailedError) Error() string { return e.text }
 
-func (e *said) Unwrap() error { return e.sentinel }
+func (e *detailedError) Unwrap() error { return e.sentinel }

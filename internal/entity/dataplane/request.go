@@ -43,19 +43,19 @@ func (p *Plane) ask(
 	if err := ctx.Err(); err != nil { // before anything has been sent
 		return nil, fmt.Errorf("not sent to %s: %w", t, err)
 	}
-	patience := DefaultAskTimeout
+	timeout := DefaultAskTimeout
 	if at, has := ctx.Deadline(); has {
-		patience = time.Until(at)
+		timeout = time.Until(at)
 	}
 	now := p.cfg.Now()
-	deadline, byCaller := p.deadline(now, patience), entity.IsCaller(payload)
+	deadline, byCaller := p.deadline(now, timeout), entity.IsCaller(payload)
 	if byCaller {
 		if err := s.shed(now, id, deadline, true); err != nil {
 			return nil, err
 		}
 	}
 	p.counts.Asks.Add(1)
-	w := p.newWait()
+	w := p.newWaiter()
 	n := p.asks.BeginOn(w.replied)
 	m := region.Submitted{
 		Mode:     mode,
@@ -80,34 +80,34 @@ func (p *Plane) ask(
 	case !open:
 		return nil, errStoppedUnanswered
 	}
-	p.waits.Put(w) // only here: in all other cases a reply may still come, or the channel is closed
+	p.waiters.Put(w) // only here: in all other cases a reply may still come, or the channel is closed
 	if r.Status == protocol.StatusOK {
 		return r.Payload, nil
 	}
 	shard := s.shardOf(id)
 	if _, err = p.outcome(t, shard, r); byCaller {
-		s.learn(shard, deadline.Sub(now), &r, err)
+		s.noteRefusal(shard, deadline.Sub(now), &r, err)
 	}
 	return nil, err
 }
 
-// wait is what an ask needs to wait for its reply. Asks that got theirs leave it to others.
-type wait struct {
+// waiter is what an ask needs to wait for its reply. It is reused if the reply has come.
+type waiter struct {
 	replied chan protocol.Reply
 	timer   *time.Timer // stopped while nobody waits
 }
 
-func (p *Plane) newWait() *wait {
-	if w, ok := p.waits.Get().(*wait); ok {
+func (p *Plane) newWaiter() *waiter {
+	if w, ok := p.waiters.Get().(*waiter); ok {
 		return w
 	}
-	w := &wait{replied: make(chan protocol.Reply, 1), timer: time.NewTimer(DefaultAskTimeout)}
+	w := &waiter{replied: make(chan protocol.Reply, 1), timer: time.NewTimer(DefaultAskTimeout)}
 	w.timer.Stop()
 	return w
 }
 
 // await waits for a reply, for DefaultAskTimeout if ctx has no deadline.
-func (w *wait) await(ctx context.Context) (r protocol.Reply, open bool, err error) {
+func (w *waiter) await(ctx context.Context) (r protocol.Reply, open bool, err error) {
 	var late <-chan time.Time
 	if _, has := ctx.Deadline(); !has {
 		w.timer.Reset(DefaultAskTimeout)
@@ -124,13 +124,13 @@ func (w *wait) await(ctx context.Context) (r protocol.Reply, open bool, err erro
 	}
 }
 
-// deadline gives the instant until which a message may wait to be begun. It is a little before the asker gives up:
-// word that the message was surely not begun must be here by then, else the asker calls the outcome unknown.
-func (p *Plane) deadline(now sharding.Instant, patience time.Duration) sharding.Instant {
+// deadline returns the instant until which a message may wait to start. It is a little before the caller's timeout,
+// so that the reply that the message has not started arrives in time. Otherwise the outcome would be unknown.
+func (p *Plane) deadline(now sharding.Instant, timeout time.Duration) sharding.Instant {
 	if p.isLeaderless(now) {
-		patience = min(patience, leaderlessPatience)
+		timeout = min(timeout, leaderlessTimeout)
 	}
-	return now.Add(max(patience-min(patience/10, 250*time.Millisecond), 1))
+	return now.Add(max(timeout-min(timeout/10, 250*time.Millisecond), 1))
 }
 
 func (p *Plane) isLeaderless(now sharding.Instant) bool {
@@ -138,9 +138,9 @@ func (p *Plane) isLeaderless(now sharding.Instant) bool {
 	return limit > 0 && now > sharding.Instant(limit)
 }
 
-// leaderlessPatience is how long a message may be buffered where nobody has led for longer than any election takes:
-// what waits for a lease or a home then waits for an operator. What can be delivered is not concerned.
-const leaderlessPatience = 2 * time.Second
+// leaderlessTimeout is how long a message may be buffered once there has been no leader for longer than any election
+// takes. A wait for a lease or an owner is then a wait for an operator. Messages that can be delivered are unaffected.
+const leaderlessTimeout = 2 * time.Second
 
 // Tell sends a payload to an entity and forgets it. command identifies a retry; it may be zero.
 func (p *Plane) Tell(t sharding.TypeName, id string, payload []byte, command protocol.Command) error {
@@ -178,7 +178,7 @@ func (p *Plane) tell(
 		Entity:  id,
 		Payload: payload,
 	}
-	// A Tell waits as long as it takes, so the time at which the region last looked at the clock will do.
+	// A Tell waits as long as it takes, so the time at which the region last read the clock will do.
 	if !s.submit(0, &m) {
 		return errStopping
 	}
@@ -196,7 +196,7 @@ func (s *shell) submit(now sharding.Instant, m *region.Submitted) bool {
 	return true
 }
 
-// route finds the region of a message. What no other node could be sent is refused whoever has the shard: it may move.
+// route finds the region of a message. One that cannot be sent is refused even for a local shard, which may move.
 func (p *Plane) route(t sharding.TypeName, id string, payload []byte) (*shell, error) {
 	if err := checkMessage(id, payload); err != nil {
 		return nil, err
@@ -225,8 +225,8 @@ func (p *Plane) hostedRegion(t sharding.TypeName) (*shell, error) {
 	return s, err
 }
 
-// way is how an ask left this node: to whom, and for which shard under which epoch.
-type way struct {
+// destination is where an ask was sent: the member, which is zero for this node, and the shard with its epoch.
+type destination struct {
 	to    sharding.Member
 	typ   sharding.TypeName
 	epoch sharding.Epoch
@@ -235,11 +235,11 @@ type way struct {
 	resets uint32 // resets.count at that time
 }
 
-// transmit sends a frame. What surely does not arrive ends here: an Ask in Unavailable, a Tell as a dead letter.
+// transmit sends a frame. A message that cannot be sent ends here: an Ask in Unavailable, a Tell as a dead letter.
 func (s *shell) transmit(c *region.Transmit) {
 	if d, ok := c.Message.(*protocol.Deliver); ok && d.Mode != protocol.Tell {
 		if d.Sender == s.p.cfg.Session.Self {
-			w := way{c.To, d.Type, d.Epoch, d.Shard, s.p.resets.count.Load()}
+			w := destination{c.To, d.Type, d.Epoch, d.Shard, s.p.resets.count.Load()}
 			s.p.asks.Note(d.Ask, w) // before the reply can come
 		} else {
 			s.p.resets.noteForwarded(c.To, d)

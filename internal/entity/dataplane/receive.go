@@ -18,14 +18,14 @@ func (p *Plane) HandleData(from sharding.Member, frames ...[]byte) {
 	for _, frame := range frames {
 		if err := a.take(frame); err != nil {
 			p.counts.BadFrames.Add(1)
-			p.sayBad("a data frame does not decode: it is dropped", from, "error", err)
+			p.warnBadFrame("a data frame does not decode: it is dropped", from, "error", err)
 		}
 	}
 }
 
 // arrival takes frames that came together from one peer. It enters a region with the first message and stays there for
-// those that follow, with one look at the clock. What a message brings is kept, its frame is not: a message that waits
-// must not hold on to others that came with it, which nobody would count.
+// those that follow, with one reading of the clock. What a message brings is kept, its frame is not: a message that
+// waits must not hold on to others that came with it, which nobody would count.
 type arrival struct {
 	p       *Plane
 	from    sharding.Member
@@ -35,8 +35,8 @@ type arrival struct {
 	since   int // messages since now
 }
 
-// glance is for how many messages that came together one look at the clock will do.
-const glance = 64
+// maxGroup is the most messages that are handled together, with one reading of the clock.
+const maxGroup = 64
 
 func (a *arrival) take(frame []byte) error {
 	kind, err := protocol.KindOf(frame)
@@ -48,14 +48,14 @@ func (a *arrival) take(frame []byte) error {
 		if err := protocol.DecodeDeliver(frame, &a.deliver); err != nil {
 			return err
 		}
-		a.message()
+		a.request()
 		return nil
 	case kind == protocol.FrameReply:
 		return a.reply(frame)
 	}
 	a.leave() // whoever takes the others may wait for the region
 	if !kind.ForRouters() {
-		return a.word(frame)
+		return a.notice(frame)
 	}
 	if a.p.cfg.OnRoute != nil {
 		return a.p.cfg.OnRoute(a.from, frame)
@@ -78,8 +78,8 @@ func (a *arrival) reply(frame []byte) error {
 	return nil
 }
 
-// message hands a message to its region, and waits while too many wait there already.
-func (a *arrival) message() {
+// request hands a request to its region, and waits while too many wait there already.
+func (a *arrival) request() {
 	d := &a.deliver
 	s := a.shell
 	if s == nil || s.typ != d.Type {
@@ -94,7 +94,7 @@ func (a *arrival) message() {
 			return
 		}
 	}
-	d.Type, d.Sender, d.Payload = s.typ, lasting(d.Sender, a.from), copyOf(d.Payload)
+	d.Type, d.Sender, d.Payload = s.typ, cloneMember(d.Sender, a.from), copyOf(d.Payload)
 	if d.Waiting != "" {
 		d.Waiting = protocol.Chain(strings.Clone(string(d.Waiting)))
 	}
@@ -113,7 +113,7 @@ func (a *arrival) message() {
 		a.shell, a.since = s, 0
 		s.hold()
 	}
-	if a.since%glance == 0 {
+	if a.since%maxGroup == 0 {
 		a.now = a.p.cfg.Now()
 	}
 	a.since++
@@ -126,32 +126,32 @@ func (a *arrival) leave() {
 		return
 	}
 	if broken := recover(); broken != nil {
-		end(broken)
+		crash(broken)
 	}
 	a.shell.release()
 	a.shell.inbox.Leave()
 	a.shell = nil
 }
 
-// word takes what a peer says about a sender's numbers or asks.
-func (a *arrival) word(frame []byte) error {
+// notice handles a frame about a sender's numbers, or the withdrawal of an ask.
+func (a *arrival) notice(frame []byte) error {
 	m, err := protocol.DecodeFrame(append([]byte(nil), frame...))
 	if err != nil {
 		return err
 	}
 	switch m := m.(type) {
 	case *protocol.SenderMoved:
-		if s := a.p.claimed(a.from, m.Type); s != nil {
+		if s := a.p.shellForNotice(a.from, m.Type); s != nil {
 			m.Type = s.typ
 			s.inbox.PutWait(regionItem{event: region.SenderMovedArrived{From: a.from, Message: *m}}, 0)
 		}
 	case *protocol.SenderDone:
-		if s := a.p.claimed(a.from, m.Type); s != nil {
-			m.Type, m.Sender = s.typ, lasting(m.Sender, a.from)
+		if s := a.p.shellForNotice(a.from, m.Type); s != nil {
+			m.Type, m.Sender = s.typ, cloneMember(m.Sender, a.from)
 			s.inbox.PutWait(regionItem{event: region.SenderDoneArrived{From: a.from, Message: *m}}, 0)
 		}
 	case *protocol.SenderSplit:
-		if s := a.p.claimed(a.from, m.Type); s != nil {
+		if s := a.p.shellForNotice(a.from, m.Type); s != nil {
 			m.Type = s.typ
 			s.inbox.PutWait(regionItem{event: region.SenderSplitArrived{From: a.from, Message: *m}}, 0)
 		}
@@ -163,12 +163,14 @@ func (a *arrival) word(frame []byte) error {
 		}
 	default:
 		a.p.counts.BadFrames.Add(1)
-		a.p.sayBad("a control message came over the data connection: it is dropped", a.from, "kind", m.FrameKind())
+		a.p.warnBadFrame(
+			"a control message came over the data connection: it is dropped", a.from, "kind", m.FrameKind(),
+		)
 	}
 	return nil
 }
 
-// copyOf gives bytes that take no more room than they need.
+// copyOf returns a copy without spare capacity.
 func copyOf(b []byte) []byte {
 	if len(b) == 0 {
 		return nil
@@ -178,13 +180,13 @@ func copyOf(b []byte) []byte {
 	return c
 }
 
-// claimed gives the shell that a word about a sender's numbers is for. Without one there is nobody to be told: a
-// region that this node makes later holds nothing back.
-func (p *Plane) claimed(from sharding.Member, t sharding.TypeName) *shell {
+// shellForNotice returns the shell for a notice about a sender's numbers, or nil. The notice can then be dropped,
+// because a region that this node opens later holds no message back.
+func (p *Plane) shellForNotice(from sharding.Member, t sharding.TypeName) *shell {
 	s := p.shell(t)
 	if s == nil {
 		p.counts.BadFrames.Add(1)
-		p.sayBad(
+		p.warnBadFrame(
 			"dropped a data frame for a type that this node has no region for",
 			from, "type", strings.Clone(string(t)),
 		)
@@ -192,14 +194,14 @@ func (p *Plane) claimed(from sharding.Member, t sharding.TypeName) *shell {
 	return s
 }
 
-func (p *Plane) sayBad(what string, from sharding.Member, key string, value any) {
+func (p *Plane) warnBadFrame(what string, from sharding.Member, key string, value any) {
 	if ok, hidden := p.refused.Pass(what + string(from.Node)); ok {
 		p.cfg.Logger.Warn(what, "from", from, key, value, "repeated", hidden)
 	}
 }
 
-// lasting gives m with a name that holds on to no frame.
-func lasting(m, from sharding.Member) sharding.Member {
+// cloneMember returns m with a name that does not alias a frame.
+func cloneMember(m, from sharding.Member) sharding.Member {
 	if m == from {
 		return from
 	}
