@@ -8,9 +8,9 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -22,7 +22,7 @@ func (a *shardAPI) ShardEntities(ctx context.Context, r spec.ShardRequest) (spec
 		return spec.ShardEntitiesView{}, err
 	}
 	view := spec.ShardEntitiesView{
-		Type: r.Type, Shard: r.Shard, Node: dataplane.NodeOf(record), Epoch: record.Epoch,
+		Type: r.Type, Shard: r.Shard, Node: session.NodeOf(record), Epoch: record.Epoch,
 		State: record.Shown().String(), Warnings: a.monitor.StaleWarning(),
 	}
 	stats, err := a.statsOf(ctx, r.Type, record)
@@ -55,7 +55,7 @@ func (a *shardAPI) ShardStats(
 	if err != nil {
 		return sharding.ShardStats{}, err
 	}
-	home := a.shardMap.Home(t, s)
+	home := a.shardMap.Record(t, s)
 	if home.Shard != s {
 		return sharding.ShardStats{}, fmt.Errorf("%w: the reshard has not split shard %d of %s from shard %d yet",
 			sharding.ErrUnavailable, s, t, home.Shard)
@@ -133,7 +133,7 @@ func (a *shardAPI) recordOf(r spec.ShardRequest) (protocol.ShardRecord, error) {
 	for _, page := range pages {
 		shards += uint32(len(page))
 	}
-	record := a.shardMap.Home(r.Type, r.Shard)
+	record := a.shardMap.Record(r.Type, r.Shard)
 	switch {
 	case shards == 0 || a.life.Stopping():
 		return record, &problem.Error{

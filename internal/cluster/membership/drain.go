@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/cluster/peers"
-	"github.com/droverhq/drover/internal/entity/dataplane"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -52,7 +52,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 	if ok, _ := d.session.Registered(); !ok {
 		d.log.Info("no coordinator knows this node: nothing to hand off")
 		for _, t := range d.types {
-			d.regions.Forsake(t.Type)
+			d.regions.MarkNoSuccessor(t.Type)
 		}
 		d.awaitPeers(ctx)
 		return
@@ -78,7 +78,7 @@ func (d *Drainer) Drain(ctx context.Context) {
 			d.log.Info("this node has the last in-sync replica of some shards: keep its data_dir", "shards", sole)
 		}
 		err = d.stopInPlace(ctx, inTime)
-		d.forsakeUnhosted()
+		d.markUnhosted()
 	} else if sole > 0 {
 		d.log.Warn("this node has the only replica of some shards: they wait until it is back", "shards", sole,
 			"hint", "keep its data_dir, and start it again; drover cluster leave moves its state away for good")
@@ -121,7 +121,7 @@ func (d *Drainer) needsSlowReplica() bool {
 			continue
 		}
 		shards, _ := d.regions.Records(t.Type)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			c := s.Copies
 			if c == nil || c.Min < 2 || len(c.Set) != int(c.Min) || len(c.Set) > t.MostStandbys() || !c.Has(own) {
 				continue
@@ -157,7 +157,7 @@ func (d *Drainer) stopInPlace(ctx context.Context, inTime bool) error {
 		tick := time.NewTicker(pollInterval)
 		defer tick.Stop()
 		left, last := d.entities(), time.Now()
-		waiting, _ := d.regions.Room().Used()
+		waiting, _ := d.regions.Budget().Used()
 		for {
 			select {
 			case <-stopping.Done():
@@ -165,7 +165,7 @@ func (d *Drainer) stopInPlace(ctx context.Context, inTime bool) error {
 			case <-tick.C:
 			}
 			before := waiting
-			waiting, _ = d.regions.Room().Used()
+			waiting, _ = d.regions.Budget().Used()
 			if now := d.entities(); now != left || waiting < before || d.regions.HasTells() {
 				left, last = now, time.Now()
 			} else if time.Since(last) > d.handoffTimeout {
@@ -248,7 +248,7 @@ func (d *Drainer) soleReplicas(own sharding.Incarnation) (count int) {
 	isElsewhere := func(store sharding.Incarnation) bool { return names[store] != "" && names[store] != d.self.Node }
 	for _, t := range embeddedTypes(d.types) {
 		shards, _ := d.regions.Records(t)
-		for s := range dataplane.Allocated(shards) {
+		for s := range session.Allocated(shards) {
 			if c := s.Copies; c == nil && (s.Owner == d.self || s.State == protocol.Waiting && s.Awaits == own) ||
 				c != nil && c.Has(own) && !slices.ContainsFunc(c.Set, isElsewhere) {
 				count++

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -35,7 +35,7 @@ func (w *world) lose(n *node) {
 	w.coord.inbox.Put(coordinator.MemberSeen{Member: n.self, Status: coordinator.MemberFailed})
 }
 
-// on gives an id of an entity whose shard a node has.
+// on returns an id of an entity whose shard a node has.
 func (w *world) on(n *node, not ...string) string {
 	w.t.Helper()
 	for i := 0; ; i++ {
@@ -46,11 +46,11 @@ func (w *world) on(n *node, not ...string) string {
 	}
 }
 
-// A message for a node that died before this one had a connection to it goes to the shard's next home, in order, told
+// A message for a node that died before this one had a connection to it goes to the shard's next owner, in order, told
 // or asked.
 func TestFirstMessagesToADeadNodeAreDelivered(t *testing.T) {
 	w := newWorld(t, "a", "b", "c*")
-	for i := range 4 * shards { // all have a home
+	for i := range 4 * shards { // all have an owner
 		_, err := w.node("a").ask(t, fmt.Sprint("e", i), probeMsg{})
 		require.NoError(t, err)
 	}
@@ -172,11 +172,11 @@ func TestAsksThatWereHandedOnOutliveTheirNode(t *testing.T) {
 	_, now := w.owner("e")
 	require.Greater(t, now.Epoch, rec.Epoch)
 	n, reply := c.asks.Begin()
-	c.asks.Note(n, way{to: from.self, typ: "t", shard: rec.Shard, epoch: rec.Epoch})
+	c.asks.Note(n, destination{to: from.self, typ: "t", shard: rec.Shard, epoch: rec.Epoch})
 	c.Gone(from.self)
 	c.call(func() {}) // behind Gone
 	assert.Empty(t, reply)
-	c.asks.Note(n, way{to: to.self, typ: "t", shard: rec.Shard, epoch: now.Epoch})
+	c.asks.Note(n, destination{to: to.self, typ: "t", shard: rec.Shard, epoch: now.Epoch})
 	c.Gone(to.self)
 	assert.Equal(t, statusGone, (<-reply).Status)
 }
@@ -198,7 +198,7 @@ func TestAsksEndWhenTheirShardIsRevoked(t *testing.T) {
 		require.Eventually(t, func() bool { return n.asks.Len() == 1 }, patience, poll)
 	}
 	rec.Epoch, rec.Chain, rec.Granted = rec.Epoch+1, rec.Epoch+1, 1<<40
-	revoked := region.ToRegion{Type: "t", Event: region.MapChanged{Records: []protocol.ShardRecord{rec}}}
+	revoked := session.ToRegion{Type: "t", Event: session.MapChanged{Records: []protocol.ShardRecord{rec}}}
 	for _, n := range askers {
 		n.call(func() { n.endRevokedAsks(revoked) })
 	}

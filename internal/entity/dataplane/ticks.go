@@ -9,7 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/entity/loadmeter"
-	"github.com/droverhq/drover/internal/entity/region"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -25,14 +25,14 @@ func (p *Plane) tick() {
 			return
 		case <-tick.C:
 			next := tickEvery
-			if p.rests() {
-				next = restEvery
+			if p.isIdle() {
+				next = idleTickEvery
 			}
 			tick.Reset(sys.UntilNext(next))
 		}
 		now := p.cfg.Now()
-		if !p.inbox.Do(func() { p.step(region.Ticked{}) }) && !p.ticking.Swap(true) { // likewise
-			p.inbox.Put(sessionItem{call: func() { p.ticking.Store(false); p.step(region.Ticked{}) }})
+		if !p.inbox.Do(func() { p.step(session.Ticked{}) }) && !p.ticking.Swap(true) { // as in shell.tick
+			p.inbox.Put(sessionItem{call: func() { p.ticking.Store(false); p.step(session.Ticked{}) }})
 		}
 		sweep := now >= sweepAt
 		if sweep {
@@ -52,20 +52,20 @@ func (p *Plane) tick() {
 			loadAt = now.Add(loadEvery)
 			p.withdrawals.Sweep(now)
 			p.sampleOverload(now)
-			p.post(region.LoadMeasured{Load: p.load()})
+			p.post(session.LoadMeasured{Load: p.load()})
 		}
 	}
 }
 
-// rests says that nothing waits, and that the session has had nothing but routine since the last tick.
-func (p *Plane) rests() bool {
-	messages, _ := p.room.Used()
-	return !p.stirred.Swap(false) && messages == 0 && p.asks.Len() == 0
+// isIdle reports whether no message waits, and the session has had only periodic events since the last call.
+func (p *Plane) isIdle() bool {
+	messages, _ := p.budget.Used()
+	return !p.busy.Swap(false) && messages == 0 && p.asks.Len() == 0
 }
 
 // inherit passes the load of a shard that moves here to its runtime.
-func (p *Plane) inherit(c region.ToRegion) {
-	ordered, _ := c.Event.(region.Ordered)
+func (p *Plane) inherit(c session.ToRegion) {
+	ordered, _ := c.Event.(session.Ordered)
 	start, ok := ordered.Directive.(*protocol.StartShard)
 	if !ok {
 		return
@@ -115,8 +115,8 @@ func (p *Plane) load() protocol.NodeLoad {
 	if p.cfg.Measure != nil {
 		p.cfg.Measure(&load)
 	}
-	if p.cfg.Copies != nil {
-		p.cfg.Copies.Measure(&load)
+	if p.cfg.Replication != nil {
+		p.cfg.Replication.Measure(&load)
 	}
 	return load
 }
