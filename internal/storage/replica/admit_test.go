@@ -35,7 +35,7 @@ func TestDeletesAtTheReserve(t *testing.T) {
 	_, err = log.Append(put)
 	require.NoError(t, err)
 	fs.full.Store(true)
-	require.Eventually(t, func() bool { return a.Refuses() != nil }, patience, poll)
+	require.Eventually(t, func() bool { return a.Refuses() != nil }, timeout, poll)
 
 	log, err = a.Open(t.Context(), here, 2, ignore)
 	require.NoError(t, err)

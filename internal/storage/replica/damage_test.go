@@ -57,7 +57,7 @@ func TestRepairStartsScrub(t *testing.T) {
 		random.Read(value)
 		at, err := log.Append([]journal.Row{{Entity: fmt.Sprint(i), Key: []byte{1}, Value: value}})
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return log.Durable() >= at }, patience, poll)
+		require.Eventually(t, func() bool { return log.Durable() >= at }, timeout, poll)
 	}
 	require.NoError(t, a.Close())
 
@@ -74,7 +74,7 @@ func TestRepairStartsScrub(t *testing.T) {
 	require.ErrorIs(t, a.verify(here), journal.ErrDamaged)
 	require.Zero(t, a.Health().Scrub.Finished)
 	require.NoError(t, a.Drop(t.Context(), here))
-	require.Eventually(t, func() bool { return !a.Health().Scrub.Finished.IsZero() }, patience, poll)
+	require.Eventually(t, func() bool { return !a.Health().Scrub.Finished.IsZero() }, timeout, poll)
 	require.Empty(t, a.Health().Corrupt)
 }
 
@@ -85,7 +85,7 @@ func TestScrubForgetsACorruptReplicaThatIsGone(t *testing.T) {
 	require.Error(t, a.noteDamage(here, journal.ErrDamaged))
 	require.Len(t, a.Health().Corrupt, 1)
 	a.Scrub()
-	require.Eventually(t, func() bool { return len(a.Health().Corrupt) == 0 }, patience, poll)
+	require.Eventually(t, func() bool { return len(a.Health().Corrupt) == 0 }, timeout, poll)
 }
 
 // Open takes two steps, so the second step of an earlier call can fence the rows of a later one. That ends the log.

@@ -19,7 +19,8 @@ func (s *Store) noteBatched(first bool, size int) {
 		s.batchedBytes = 0
 		s.cfg.Disk.RequestBatch()
 	}
-	if s.batchedBytes += size; s.batchedBytes >= earlyFlush {
+	s.batchedBytes += size
+	if s.batchedBytes >= earlyFlush {
 		s.step(replication.Flush{})
 	}
 }

@@ -65,7 +65,7 @@ func (s *Store) Measure(load *protocol.NodeLoad) {
 // DiskStats returns the figures of the store's files and cache.
 func (s *Store) DiskStats() pebblestore.Stats { return s.cfg.Disk.Stats() }
 
-// Unfit says why the store takes no new shards, or is empty.
+// Unfit returns why the store takes no new shards, or "".
 func (s *Store) Unfit() string {
 	if why := s.unfit.Load(); why != nil {
 		return *why

@@ -36,7 +36,7 @@ func TestStandbyKnowsItsSize(t *testing.T) {
 	defer b.Close()
 	set := &protocol.Copies{Set: []sharding.Incarnation{a.cfg.Disk.ID(), b.cfg.Disk.ID()}, Number: 1}
 	tell(2, set, a, b)
-	require.Eventually(t, func() bool { return measure(b).Bytes == 1000 }, patience, poll)
+	require.Eventually(t, func() bool { return measure(b).Bytes == 1000 }, timeout, poll)
 	require.Empty(t, measure(b).Shards)
 	tell(3, set, b)
 	require.Equal(t, []protocol.ShardStateLoad{{Type: here.Type, Shard: here.Shard, Bytes: 1000}}, measure(b).Shards)

@@ -35,7 +35,7 @@ func TestFullDiskKeepsItsReasonWhenItsSizeChanges(t *testing.T) {
 	require.NoError(t, err)
 	var now atomic.Int64
 	s, err := Open(Config{
-		Machine: replication.Config{Self: sharding.Member{Node: "a", Incarnation: disk.ID()}, Patience: patience},
+		Machine: replication.Config{Self: sharding.Member{Node: "a", Incarnation: disk.ID()}, Patience: timeout},
 		Disk:    disk,
 		Now:     func() sharding.Instant { return sharding.Instant(1).Add(time.Duration(now.Load())) },
 		Logger:  log,
@@ -51,7 +51,7 @@ func TestFullDiskKeepsItsReasonWhenItsSizeChanges(t *testing.T) {
 
 	resize(1 << 30)
 	for range 8 { // the machine takes a longer step for a pause of the process
-		now.Add(int64(patience / 4))
+		now.Add(int64(timeout / 4))
 		s.post(replication.Ticked{})
 	}
 	require.Equal(t, reason.DiskFull, s.Health().Reason)

@@ -14,7 +14,7 @@ func (s *Store) List(ctx context.Context, q journal.Listing) ([]journal.Listed, 
 	away := s.disk == nil
 	s.mu.Unlock()
 	if away {
-		return nil, errAway
+		return nil, errReopening
 	}
 	found, err := s.cfg.Disk.List(ctx, q)
 	if q.First == q.Last {

@@ -22,7 +22,7 @@ type shardLog struct {
 	store   *Store
 	place   journal.Place
 	epoch   sharding.Epoch
-	told    func(journal.Position, error)
+	notify  func(journal.Position, error)
 	use     *gauge.Shard
 	durable atomic.Uint64
 	closed  atomic.Bool
@@ -39,14 +39,15 @@ type shardLog struct {
 	traces  []replication.RecordTrace // of the records that are not committed
 }
 
-// Open implements journal.Store. It returns once every copy of the set has heard of the epoch.
+// Open implements journal.Store. It returns once the log is committed and applied up to its end, including the first
+// record of the term. Every replica of the set has then stored the epoch.
 func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, durable func(journal.Position, error)) (
 	journal.Log, error,
 ) {
 	if err := s.cfg.Disk.Admits(p, nil); err != nil {
 		return nil, err
 	}
-	l := &shardLog{store: s, place: p, epoch: e, told: durable, use: s.gauge.Shard(p)}
+	l := &shardLog{store: s, place: p, epoch: e, notify: durable, use: s.gauge.Shard(p)}
 	l.changed.L = &s.mu
 	end, err := s.take(l)
 	if err != nil {
@@ -68,12 +69,12 @@ func (s *Store) Open(ctx context.Context, p journal.Place, e sharding.Epoch, dur
 	return l, nil
 }
 
-// take gives the shard to a log, and takes it from the one before.
+// take makes l the shard's log, and fences the previous one. It returns the log's end.
 func (s *Store) take(l *shardLog) (replication.Position, error) {
 	s.mu.Lock()
 	defer s.unlock()
 	if s.disk == nil {
-		return 0, errAway
+		return 0, errReopening
 	}
 	s.step(replication.Opened{Place: l.place, Epoch: l.epoch})
 	end, owns := s.machine.End(l.place, l.epoch)
@@ -100,7 +101,7 @@ func (l *shardLog) advance(c replication.Advanced) {
 	l.changed.Broadcast()
 	if s := l.store; l.cursor.Advance(c.Sure, c.Shown) {
 		l.durable.Store(uint64(l.cursor.Committed()))
-		s.news = append(s.news, news{log: l, at: l.cursor.Committed()})
+		s.notifications = append(s.notifications, notification{log: l, at: l.cursor.Committed()})
 		if l.timed != 0 && l.timed <= c.Sure {
 			s.pace.waited(s.cfg.Now().Sub(l.since))
 			l.timed = 0
@@ -115,11 +116,11 @@ func (l *shardLog) end(why error) {
 	l.ended = why
 	l.changed.Broadcast()
 	if l.rows != nil {
-		l.store.news = append(l.store.news, news{log: l, err: why})
+		l.store.notifications = append(l.store.notifications, notification{log: l, err: why})
 	}
 }
 
-// await returns once the rows have the records up to a position; the store's lock is held.
+// await returns once the records up to a position are applied; the store's lock is held.
 func (l *shardLog) await(ctx context.Context, at replication.Position) error {
 	s := l.store
 	if !l.cursor.Readable(at) {
@@ -137,7 +138,7 @@ func (l *shardLog) await(ctx context.Context, at replication.Position) error {
 	return l.ended
 }
 
-// blocked says why the shard cannot commit; the store's lock is held.
+// blocked returns why the shard cannot commit, or nil; the store's lock is held.
 func (l *shardLog) blocked() error {
 	if why := l.store.machine.Blocked(l.place); why != "" {
 		code, _ := reason.ParseReply(why) // it may quote a replica, whose refusal has no code
@@ -147,7 +148,7 @@ func (l *shardLog) blocked() error {
 	return nil
 }
 
-// readable returns once the rows have all that is sure, and the records up to after.
+// readable returns once all committed records, and those up to after, are applied.
 func (l *shardLog) readable(ctx context.Context, after journal.Position) error {
 	l.store.mu.Lock()
 	defer l.store.mu.Unlock()
@@ -187,10 +188,10 @@ func (l *shardLog) append(rows []journal.Row, traces []string) (journal.Position
 	return l.cursor.Outer(end + 1), nil
 }
 
-// Durable is the position up to which every copy that counts has all.
+// Durable returns the position up to which the log is committed.
 func (l *shardLog) Durable() journal.Position { return journal.Position(l.durable.Load()) }
 
-// Rows gives those of an entity. Loading an entity does not wait until the records of other entities are applied. A
+// Rows returns an entity's rows. Loading an entity does not wait until the records of other entities are applied. A
 // read after a position, or of the shard's own rows, waits for all: callers use it as a barrier.
 func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity string, from []byte, most int) (
 	[]journal.Row, error,
@@ -199,7 +200,8 @@ func (l *shardLog) Rows(ctx context.Context, after journal.Position, entity stri
 		return l.AppliedRows(ctx, max(after, l.Durable()), entity, from, most)
 	}
 	l.store.mu.Lock()
-	if after = l.store.machine.LastChange(l.place, l.epoch, entity); after > 0 {
+	after = l.store.machine.LastChange(l.place, l.epoch, entity)
+	if after > 0 {
 		after = l.cursor.Outer(after)
 	}
 	l.store.mu.Unlock()
@@ -246,7 +248,7 @@ func (l *shardLog) Select(ctx context.Context, entity string, q journal.Query) (
 	return rows, l.readError(err)
 }
 
-// Entities gives the ids of those that have rows.
+// Entities returns the IDs of the entities that have rows.
 func (l *shardLog) Entities(ctx context.Context, after string, most int) ([]string, error) {
 	if err := l.readable(ctx, 0); err != nil {
 		return nil, err
@@ -266,7 +268,7 @@ func (l *shardLog) readError(err error) error {
 	return l.store.readError(l.place, err)
 }
 
-// Close gives the log back. Its batched records go to the disk first, so that a later drop or purge deletes them too.
+// Close releases the log. Its batched records go to the disk first, so that a later drop or purge deletes them too.
 func (l *shardLog) Close() {
 	l.closed.Store(true)
 	l.store.post(replication.Flush{})
@@ -284,7 +286,7 @@ func (s *Store) Stirring(ctx context.Context, t sharding.TypeName, shards []shar
 	})
 	s.mu.Unlock()
 	if away {
-		return nil, errAway
+		return nil, errReopening
 	}
 	stirring, err := s.cfg.Disk.Stirring(ctx, t, shards)
 	stirring = append(stirring, behind...)

@@ -18,7 +18,7 @@ type Limits struct {
 	PauseLatency time.Duration
 	PauseCPU     int // per cent
 	PauseQueue   int
-	// DiskQueue gives how many requests wait for the disk.
+	// DiskQueue returns how many requests wait for the disk.
 	DiskQueue func() int
 }
 
@@ -50,7 +50,7 @@ type pace struct {
 	easeAt sharding.Instant
 }
 
-// waited notes how long a record took to be sure.
+// waited records how long a record took to commit.
 func (p *pace) waited(d time.Duration) {
 	p.waits.Add(1)
 	if p.PauseLatency > 0 && d > p.PauseLatency {
@@ -91,7 +91,7 @@ func (p *pace) look(cpu uint64, copying bool) {
 	p.paused = why
 }
 
-// rate gives the bytes a second that may go at present, and why there is a pause.
+// rate returns the current limit in bytes per second, and the reason for a pause.
 func (p *pace) rate() (int64, string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -101,7 +101,7 @@ func (p *pace) rate() (int64, string) {
 	return p.Rate - int64(p.ceded*float64(p.Rate)), ""
 }
 
-// turn gives how long a piece has to wait for those before it.
+// turn returns how long a piece has to wait for those before it.
 func (p *pace) turn(now sharding.Instant, bytes, rate int64) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -135,10 +135,10 @@ func (s *Store) scan(c replication.Scan) {
 	}
 }
 
-// Sent gives the bytes of snapshots that this node has sent.
+// Sent returns the bytes of snapshots that this node has sent.
 func (s *Store) Sent() int64 { return s.pace.sent.Load() }
 
-// Progress says how far a copy has come that this node makes.
+// Progress describes a join that this node sends.
 type Progress struct {
 	Place        replication.Place
 	Stage        replication.Stage
@@ -150,7 +150,7 @@ type Progress struct {
 	Outrun       bool           // more is written than copied
 }
 
-// Joins lists the copies that this node makes at present. It may wait for the disk.
+// Joins returns the joins that this node is sending. It may wait for the disk.
 func (s *Store) Joins() (out []Progress) {
 	s.mu.Lock()
 	joins := s.machine.Joins()

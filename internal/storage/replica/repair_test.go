@@ -28,7 +28,7 @@ func TestDamageIsRepairedWithoutStandbys(t *testing.T) {
 		}
 		at, err := log.Append(rows)
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return log.Durable() >= at }, patience, poll)
+		require.Eventually(t, func() bool { return log.Durable() >= at }, timeout, poll)
 		require.NoError(t, a.Close())
 	}
 	overwrite(open(t, "a", fs), 100)
@@ -46,7 +46,7 @@ func TestDamageIsRepairedWithoutStandbys(t *testing.T) {
 	a := open(t, "a", fs)
 	defer a.Close()
 	a.Upgrade()
-	require.Eventually(t, func() bool { return !a.Health().Scrub.Finished.IsZero() }, patience/4, poll,
+	require.Eventually(t, func() bool { return !a.Health().Scrub.Finished.IsZero() }, timeout/4, poll,
 		"a scrub follows the repair")
 	_, err = fs.Stat("store/" + table + ".damaged")
 	require.NoError(t, err)

@@ -1,10 +1,11 @@
-// Package replica is the shell round a node's machine of copies. To entities it is a journal.Store whose records are
-// durable once every copy that counts has them. It knows neither sockets nor raft.
+// Package replica is the shell around a node's replication.Machine. To entities it is a journal.Store whose records
+// are durable once they are committed, as package replication defines that. It knows neither sockets nor Raft.
 //
-// Whoever brings an event steps the machine, under one lock, and runs its commands. None of them blocks. Entities hear
-// of their logs outside that lock, from one goroutine at a time. flush.go explains how writes are batched.
+// The goroutine that has an event steps the machine under one lock, and runs its commands. None of them blocks.
+// Entities are notified of their logs' progress outside that lock, by one goroutine at a time. flush.go explains how
+// writes are batched.
 //
-// Goroutines, all ended by Close: one reads each piece of a snapshot; one attaches a disk that has failed anew; one
+// Goroutines, all ended by Close: one reads each piece of a snapshot; one reattaches a disk that has failed; one
 // measures shards; one scrubs. A timer ticks while the machine is busy.
 package replica
 
@@ -55,20 +56,20 @@ type Store struct {
 	retired atomic.Bool
 	unfit   atomic.Pointer[string] // see Unfit
 
-	mu      sync.Mutex // of what follows
-	machine *replication.Machine
-	disk    *attachment // nil while the disk is away
-	logs    map[journal.Place]*shardLog
-	news    []news // for entities
-	telling bool
-	ticking bool
-	outbox  flat.Outbox // empty whenever mu is free
+	mu            sync.Mutex // guards the following fields
+	machine       *replication.Machine
+	disk          *attachment // nil while the disk is away
+	logs          map[journal.Place]*shardLog
+	notifications []notification // not yet delivered to entities
+	notifying     bool           // a goroutine is delivering notifications
+	ticking       bool
+	outbox        flat.Outbox // empty whenever mu is free
 
-	waiting      map[*shardLog]struct{} // see wait.go
-	maxUnsure    int64                  // tests lower it
-	isFull       bool                   // a writer waits for room
-	batchedBytes int
-	blockedBytes int64 // uncommitted in blocked shards, at the last tick
+	waiting        map[*shardLog]struct{} // see wait.go
+	maxUncommitted int64                  // tests lower it
+	isFull         bool                   // a writer waits for capacity
+	batchedBytes   int
+	blockedBytes   int64 // uncommitted in blocked shards, at the last tick
 
 	redundancy redundancy
 
@@ -89,8 +90,8 @@ type attachment struct {
 	lost bool
 }
 
-// news says how far a log is durable, or why it has ended.
-type news struct {
+// notification reports how far a log is committed, or why it has ended.
+type notification struct {
 	log *shardLog
 	at  journal.Position
 	err error
@@ -101,11 +102,11 @@ const (
 	attachEvery = 50 * time.Millisecond
 )
 
-// Open reads which copies the disk has.
+// Open loads the replicas that the disk has, and starts the Store.
 func Open(cfg Config) (*Store, error) {
 	cfg.Machine.Store = cfg.Disk.ID()
 	s := &Store{cfg: cfg, machine: replication.New(cfg.Machine), logs: map[journal.Place]*shardLog{}}
-	s.waiting, s.maxUnsure = map[*shardLog]struct{}{}, maxUnsure
+	s.waiting, s.maxUncommitted = map[*shardLog]struct{}{}, maxUncommitted
 	s.outbox.Send = cfg.Send
 	cfg.Disk.BeforeBatch(s.flush)
 	s.pace.Limits = cfg.Limits
@@ -132,14 +133,14 @@ func (s *Store) attach() error {
 	s.mu.Lock()
 	defer s.unlock()
 	if a.lost {
-		return errAway
+		return errReopening
 	}
 	a.put, s.disk = put, a
 	s.step(replication.Loaded{Copies: kept, Lineage: s.cfg.Disk.Lineage(), Holders: holders})
 	return nil
 }
 
-var errAway = fmt.Errorf("%w: the store is being reopened", journal.ErrUnavailable)
+var errReopening = fmt.Errorf("%w: the store is being reopened", journal.ErrUnavailable)
 
 func (s *Store) attachAgain() {
 	for told := false; wait.For(s.ctx, attachEvery) == nil; {
@@ -157,7 +158,7 @@ func (s *Store) attachAgain() {
 // written is called by the disk's writer.
 func (s *Store) written(a *attachment, done journal.Position, err error) {
 	s.mu.Lock()
-	defer s.tellAndUnlock()
+	defer s.notifyAndUnlock()
 	a.lost = a.lost || err != nil
 	switch {
 	case a != s.disk:
@@ -187,7 +188,7 @@ func (s *Store) Handle(from sharding.Member, frame []byte) error {
 		}
 	}
 	s.mu.Lock()
-	defer s.tellAndUnlock()
+	defer s.notifyAndUnlock()
 	now := s.cfg.Now()
 	for _, ev := range events {
 		s.traceReceived(ev.Message)
@@ -197,8 +198,8 @@ func (s *Store) Handle(from sharding.Member, frame []byte) error {
 	return nil
 }
 
-// Retire has this node refuse the records of others, since it is about to end. Their owners then go on without it at
-// once, instead of waiting for its silence.
+// Retire makes this node refuse the records of other nodes, because it is about to stop. Their owners then need not
+// wait for a timeout.
 func (s *Store) Retire() { s.retired.Store(true) }
 
 // MapChanged takes records of the shard map, of a type that keeps its state here. It has to come before the type's
@@ -233,7 +234,7 @@ func (s *Store) post(ev replication.Event) {
 	s.step(ev)
 }
 
-// step feeds the machine and does what it asks; s.mu is held.
+// step passes an event to the machine, and runs its commands; s.mu is held.
 func (s *Store) step(ev replication.Event) {
 	s.execute(s.machine.Step(s.cfg.Now(), ev))
 	s.finishSteps()
@@ -266,7 +267,7 @@ func (s *Store) execute(commands []replication.Command) {
 
 func (s *Store) finishSteps() {
 	s.outbox.Flush()
-	s.offerCapacity()
+	s.wakeWriters()
 	if s.machine.Busy() {
 		s.tickSoon()
 	}
@@ -279,36 +280,36 @@ func (s *Store) tickSoon() {
 	s.ticking = true
 	time.AfterFunc(tickEvery, func() {
 		s.mu.Lock()
-		defer s.tellAndUnlock()
+		defer s.notifyAndUnlock()
 		s.ticking = false
 		s.step(replication.Ticked{})
 		s.reviewWaiters()
 	})
 }
 
-// unlock is for callers that may hold locks of entities: another goroutine tells the news.
+// unlock releases s.mu for callers that may hold the locks of entities. Another goroutine delivers the notifications.
 func (s *Store) unlock() {
-	if len(s.news) > 0 && !s.telling {
+	if len(s.notifications) > 0 && !s.notifying {
 		go func() {
 			s.mu.Lock()
-			s.tellAndUnlock()
+			s.notifyAndUnlock()
 		}()
 	}
 	s.mu.Unlock()
 }
 
-// tellAndUnlock tells the news, unless somebody is at it.
-func (s *Store) tellAndUnlock() {
-	if all := s.news; len(all) > 0 && !s.telling {
-		s.news, s.telling = nil, true
+// notifyAndUnlock delivers the notifications, unless another goroutine is doing so, and releases s.mu.
+func (s *Store) notifyAndUnlock() {
+	if all := s.notifications; len(all) > 0 && !s.notifying {
+		s.notifications, s.notifying = nil, true
 		s.mu.Unlock()
 		for _, n := range all {
 			if !n.log.closed.Load() {
-				n.log.told(n.at, n.err)
+				n.log.notify(n.at, n.err)
 			}
 		}
 		s.mu.Lock()
-		s.telling = false
+		s.notifying = false
 	}
 	s.unlock()
 }
@@ -319,7 +320,7 @@ func (s *Store) Refuses() error { return s.cfg.Disk.Refuses() }
 // Drop implements journal.Store.
 func (s *Store) Drop(ctx context.Context, p journal.Place) error { return s.cfg.Disk.Drop(ctx, p) }
 
-// Close implements journal.Store. It waits for this node's disk, and for no other copy.
+// Close implements journal.Store. It waits for this node's disk, but for no other replica.
 func (s *Store) Close() error {
 	s.post(replication.Flush{})
 	err := s.cfg.Disk.Close()

@@ -24,7 +24,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-const patience, poll = time.Minute, time.Millisecond
+const timeout, poll = time.Minute, time.Millisecond
 
 var here = journal.Place{Type: "cart", Shard: 3}
 
@@ -41,7 +41,7 @@ func open(t testing.TB, name sharding.NodeID, fs vfs.FS) *node {
 	require.NoError(t, err)
 	n := &node{frames: make(chan []byte, 1<<14), asks: make(chan protocol.Message, 1<<10)}
 	n.Store, err = Open(Config{
-		Machine:  replication.Config{Self: sharding.Member{Node: name, Incarnation: disk.ID()}, Patience: patience},
+		Machine:  replication.Config{Self: sharding.Member{Node: name, Incarnation: disk.ID()}, Patience: timeout},
 		Limits:   Limits{Rate: 1 << 30},
 		Disk:     disk,
 		Send:     func(_ sharding.Member, frame []byte, _ bool) { n.frames <- bytes.Clone(frame) },
@@ -183,7 +183,7 @@ func TestDiskFails(t *testing.T) {
 	require.Eventually(t, func() bool {
 		log, err = a.Open(t.Context(), here, 1, ignore)
 		return err == nil
-	}, patience, poll)
+	}, timeout, poll)
 	rows, err := log.Rows(t.Context(), 0, "x", nil, 0)
 	require.NoError(t, err)
 	assert.Equal(t, []byte{0}, rows[0].Value)
@@ -198,7 +198,7 @@ func TestLoadOfState(t *testing.T) {
 	require.NoError(t, err)
 	at, err := log.Append([]journal.Row{{Entity: "x", Value: make([]byte, 8<<20)}})
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return len(measure(a).Shards) == 1 }, patience, poll)
+	require.Eventually(t, func() bool { return len(measure(a).Shards) == 1 }, timeout, poll)
 	_, err = log.Append([]journal.Row{{Entity: "y", Value: make([]byte, 1000)}})
 	require.NoError(t, err)
 	_, err = log.Rows(t.Context(), at, "x", nil, 0)
@@ -214,7 +214,7 @@ func TestLoadOfState(t *testing.T) {
 	require.Eventually(t, func() bool {
 		state := measure(a)
 		return len(state.Shards) == 1 && state.Shards[0].Bytes == 8<<20+1002 && state.Bytes == 8<<20+1002
-	}, patience, poll, "an idle one with rows is")
+	}, timeout, poll, "an idle one with rows is")
 }
 
 func TestPace(t *testing.T) {

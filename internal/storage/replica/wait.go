@@ -4,14 +4,14 @@ package replica
 // condition variable of its own log. Under overload there are thousands of them: if every commit woke them all, the
 // disk's writer and the peers' frames would queue behind them for the store's lock, and replicas would seem silent.
 
-// maxUnsure bounds the bytes of all records that wait for a disk or a copy. Beyond it Append blocks.
-const maxUnsure = 64 << 20
+// maxUncommitted bounds the bytes of all uncommitted records. Beyond it, Append blocks.
+const maxUncommitted = 64 << 20
 
-// hasCapacity says that another record may wait; s.mu is held. Blocked shards take no more records, and must not
-// hold up the others with those that they have.
+// hasCapacity reports whether the node can buffer another record; s.mu is held. Blocked shards take no more records,
+// and those that they have must not hold up other shards.
 func (s *Store) hasCapacity() bool {
 	all := s.machine.Unsure()
-	return all < 4*s.maxUnsure && all-s.blockedBytes < s.maxUnsure
+	return all < 4*s.maxUncommitted && all-s.blockedBytes < s.maxUncommitted
 }
 
 // mayAppend also admits one record of a log that has none uncommitted, so that a slow replica of other shards does not
@@ -22,7 +22,7 @@ func (l *shardLog) mayAppend() bool {
 		return true
 	}
 	end, _ := s.machine.End(l.place, l.epoch)
-	return s.machine.Unsure() < 4*s.maxUnsure && l.cursor.Outer(end) <= l.Durable()
+	return s.machine.Unsure() < 4*s.maxUncommitted && l.cursor.Outer(end) <= l.Durable()
 }
 
 // wait releases the store's lock until the log advances, ends or is blocked, or the store closes.
@@ -30,7 +30,8 @@ func (l *shardLog) wait() {
 	l.waiters++
 	l.store.waiting[l] = struct{}{}
 	l.changed.Wait()
-	if l.waiters--; l.waiters == 0 {
+	l.waiters--
+	if l.waiters == 0 {
 		delete(l.store.waiting, l)
 	}
 }
@@ -44,9 +45,9 @@ func (l *shardLog) waitForCapacity() {
 	l.appends--
 }
 
-// offerCapacity wakes the writers of all logs once there is capacity, so that busy shards cannot take it all.
-// s.mu is held.
-func (s *Store) offerCapacity() {
+// wakeWriters wakes the writers of all logs once there is capacity, so that busy shards cannot take it all. s.mu is
+// held.
+func (s *Store) wakeWriters() {
 	if !s.isFull || !s.hasCapacity() {
 		return
 	}
@@ -60,10 +61,11 @@ func (s *Store) offerCapacity() {
 
 // reviewWaiters wakes those whose wait has ended for a reason outside their log. It follows each tick; s.mu is held.
 func (s *Store) reviewWaiters() {
-	if s.blockedBytes = 0; s.machine.Unsure() >= s.maxUnsure {
+	s.blockedBytes = 0
+	if s.machine.Unsure() >= s.maxUncommitted {
 		s.blockedBytes = s.machine.UnsureBlocked()
 	}
-	s.offerCapacity()
+	s.wakeWriters()
 	for l := range s.waiting {
 		switch {
 		case l.blocked() != nil, l.appends > 0 && (l.mayAppend() || s.cfg.Disk.Admits(l.place, nil) != nil):

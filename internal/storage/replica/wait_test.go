@@ -22,7 +22,7 @@ func TestWriterWaitsForRoom(t *testing.T) {
 	ids := []sharding.Incarnation{a.cfg.Disk.ID(), {1}}
 	tell(1, &protocol.Copies{Set: ids, Standby: ids[1]}, a)
 	a.mu.Lock()
-	a.maxUnsure = 1 << 10
+	a.maxUncommitted = 1 << 10
 	a.mu.Unlock()
 	_, err = full.Append([]journal.Row{{Entity: "x", Key: []byte{1}, Value: make([]byte, 1<<10)}})
 	require.NoError(t, err)
@@ -30,7 +30,7 @@ func TestWriterWaitsForRoom(t *testing.T) {
 	for range 3 { // a shard without uncommitted records does not wait for the others
 		at, err := other.Append([]journal.Row{{Entity: "y", Key: []byte{1}, Value: []byte{1}}})
 		require.NoError(t, err)
-		require.Eventually(t, func() bool { return other.Durable() >= at }, patience, poll)
+		require.Eventually(t, func() bool { return other.Durable() >= at }, timeout, poll)
 	}
 
 	appended := make(chan error)
@@ -43,12 +43,12 @@ func TestWriterWaitsForRoom(t *testing.T) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			return len(a.waiting) == 1
-		}, patience, poll)
+		}, timeout, poll)
 	}
 	setLimit := func(bytes int64) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.maxUnsure = bytes
+		a.maxUncommitted = bytes
 	}
 	setLimit(1 << 8) // at four times the limit, every shard waits
 	wait(other)

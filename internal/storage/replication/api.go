@@ -7,37 +7,37 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Config makes a Machine. Zero limits take their defaults.
+// Config configures a Machine. A zero limit takes its default.
 type Config struct {
 	Self  sharding.Member
 	Store sharding.Incarnation
-	// AtOnce is how many shards this node sends at once, and how many it receives; default 4. See priority.
+	// MaxJoins is how many snapshots this node sends at once, and how many it receives; default 4. See priority.
 	AtOnce int
-	// MaxLog bounds the bytes of records that this node keeps for all copies that join; default 1 GiB.
+	// MaxLog bounds the bytes of records that this node keeps for all joiners; default 1 GiB.
 	MaxLog int64
 	// MaxTail bounds the bytes of committed records that this node keeps for former replicas; default 128 MiB.
 	MaxTail int64
-	// Patience is how long a copy may hold up a record; default 1 s. All other times follow from it.
+	// Timeout is how long a follower may delay a record; default 1 s. All other durations derive from it.
 	Patience time.Duration
 	Off      Mutations
 }
 
-// Mutations names the rules that a mutation test can take out.
+// Mutations lists the rules that a mutation test can disable. Each comment describes the resulting bug.
 type Mutations struct {
-	CountFirst  bool // C1: count a copy only once the map has it in the set
-	CountLast   bool // C1: stop counting a copy before its removal is committed
-	FirstRecord bool // C3: serve what a new owner finds, before the set has it
-	SureRows    bool // C4: write rows from records that are not sure
-	Order       bool // C5: take pieces of a snapshot as they come
-	Terms       bool // take records of an older owner
-	Yield       bool // let an owner with an old disk cut off what it lacks
+	CountFirst  bool // C1: count a joiner only once the map has it in the set
+	CountLast   bool // C1: stop counting a follower before its removal is committed
+	FirstRecord bool // C3: serve a new owner's log before the set has it
+	SureRows    bool // C4: apply records that are not committed
+	Order       bool // C5: accept the pieces of a snapshot in any order
+	Terms       bool // accept the records of a former owner
+	Yield       bool // let an owner with an old disk truncate the records that it lacks
 	Roster      bool // keep only the members' stores in the roster
 	Minimum     bool // C6: commit with a set below the minimum
 	Retain      bool // C6: remove a stalled replica that the minimum needs
 	Compare     bool // C6: remove replicas before the owner has compared logs with one
 	Rebuild     bool // C6: wait for that comparison even with a log that is proven complete
 	Lineage     bool // C6: accept a proof from before the store may have lost writes
-	Stamp       bool // C6: take a replica for complete that has not been in step with the set
+	Stamp       bool // C6: record the lineage in a replica that is not confirmed
 	Resume      bool // C7: catch up from a position without comparing hashes
 	KeepFormer  bool // C8: wipe a former replica before it is replaced
 	Handover    bool // C9: keep a shard whose disk is faulty
@@ -46,77 +46,82 @@ type Mutations struct {
 	Floor       bool // C10: evict it even if that leaves one replica, or fewer than the minimum
 }
 
-// Head is what a disk keeps about its copy of a shard. A shard that has never had a second copy has none.
+// Head is the durable metadata of a replica. A shard that has never had a second replica has none.
 type Head struct {
-	Term    Term `cbor:"0,keyasint"` // the newest that it has heard of
-	Applied Mark `cbor:"1,keyasint"` // the rows have all records up to here
-	// Filling says that the snapshot is not complete. A complete one has rows of several moments, and is a state that
-	// the shard had once the records up to Whole follow it.
-	Filling bool     `cbor:"2,keyasint,omitempty"`
-	Whole   Position `cbor:"3,keyasint,omitempty"`
-	// Life and Number are those of the newest protocol.Copies that it was written under.
+	// Term is the newest term that the replica has accepted. It ignores the messages of earlier ones.
+	Term Term `cbor:"0,keyasint"`
+	// Applied is the last record that is applied to the rows. All records up to it are committed.
+	Applied Mark `cbor:"1,keyasint"`
+	// Filling is true until the last piece of a snapshot is written.
+	Filling bool `cbor:"2,keyasint,omitempty"`
+	// CompleteAt is the position that the log must reach before the replica is complete. The pieces of a snapshot are
+	// read at different times, and the records up to here make them consistent.
+	Whole Position `cbor:"3,keyasint,omitempty"`
+	// Life and Number are those of the newest protocol.Copies that the replica was written under. Life rises when the
+	// shard's state is given up, and Number when its set changes.
 	Life   uint64 `cbor:"4,keyasint,omitempty"`
 	Number uint64 `cbor:"5,keyasint,omitempty"`
-	// Corrupt says that rows have failed their checksum.
+	// Corrupt is true if rows have failed their checksum.
 	Corrupt bool `cbor:"6,keyasint,omitempty"`
-	// Lags says that the replica is joining and has no record of Term yet, so an older term may have more.
+	// Lags is true while a joiner has no record of Term yet, so a replica of an older term may have more.
 	Lags bool `cbor:"7,keyasint,omitempty"`
 	// Lineage is that of the store when the replica was last known to be complete.
 	Lineage Lineage `cbor:"8,keyasint,omitempty"`
 }
 
-// isWholeAt says that a copy whose log ends at a position is a state that its shard once had.
-func (h Head) isWholeAt(end Position) bool { return !h.Filling && end >= h.Whole }
+// isCompleteAt reports whether a replica with this head is complete if its log ends at end.
+func (h Head) isCompleteAt(end Position) bool { return !h.Filling && end >= h.Whole }
 
-// Kept is a copy as a disk has it: its head, and the records behind Head.Applied.
+// Kept is a replica as it is stored on a disk: its head, and the records after Head.Applied.
 type Kept struct {
 	Place Place
 	Head  Head
 	Log   []Record
 }
 
-// Event happens to the machine.
+// Event is an input of the machine.
 type Event interface{ event() }
 
-// Command is what the machine wants done, in order.
+// Command is an output of the machine. The shell runs commands in order.
 type Command interface{ command() }
 
 // The events.
 type (
-	// Loaded tells what the disk has: at the start, and when it is back after Lost.
+	// Loaded carries the contents of the disk: at the start, and when the disk is back after Lost.
 	Loaded struct {
 		Copies  []Kept
 		Lineage Lineage
-		Holders []Holder // of its roster; the map does not name nodes that are down
+		Holders []Holder // from its roster, since the map does not name nodes that are down
 	}
-	// Lost says that the disk has failed. Nobody knows what has become of the writes that it has not answered.
+	// Lost reports that the disk has failed. The outcome of the pending writes is unknown.
 	Lost struct{}
-	// Written says that so many more Write commands are done, in their order.
+	// Written reports that the next Count Write commands are done. Writes finish in order.
 	Written struct{ Count int }
-	// Ticked carries the time, ten times a Patience or more often while the machine is Busy.
+	// Ticked advances the time. While the machine is Busy, it must come at least ten times per Config.Timeout.
 	Ticked struct{}
-	// MapChanged has records of the shard map. The machine gets them before the region does.
+	// MapChanged carries changed records of the shard map. The machine gets them before the region does.
 	MapChanged struct {
 		Type    sharding.TypeName
-		Shards  uint32 // that the type has
-		Initial uint32 // that it was created with, if it has been doubled
+		Shards  uint32 // the type's number of shards
+		Initial uint32 // the number that it was created with, if it has been doubled
 		Records []protocol.ShardRecord
 
 		KeySeparator string // of the type
 	}
-	// MapAdvanced follows the records of a revision, and has all members of the map.
+	// MapAdvanced follows the MapChanged events of a revision, and lists all members of the map.
 	MapAdvanced struct {
 		Cluster  sharding.Incarnation
 		Revision uint64
 		Members  []protocol.MemberRecord
 		Drops    []protocol.Drop
 	}
-	// Opened says that the entities of a shard need its log. They may read once Advanced shows its End.
+	// Opened reports that the entities of a shard need its log. They may read once Advanced.Applied has reached the
+	// log's End.
 	Opened struct {
 		Place Place
 		Epoch sharding.Epoch
 	}
-	// Appended adds a record behind End.
+	// Appended adds a record after End. It is ignored unless the log is open under Epoch.
 	Appended struct {
 		Place Place
 		Epoch sharding.Epoch
@@ -126,22 +131,23 @@ type (
 	}
 	// Flush writes and sends the batched records of all shards.
 	Flush struct{}
-	// Received is a message of an authenticated peer. Refuses is why this node's disk rejects writes.
+	// Received carries a message of an authenticated peer. Refuses is why this node rejects writes, or empty.
 	Received struct {
 		From    sharding.Member
 		Message *Message
 		Refuses string
 	}
-	// Scanned answers Scan. Next is where to go on, and nil behind the last row. Failure says why there are no rows.
+	// Scanned answers Scan. Next is where to continue, or nil after the last row. Failure is why the scan failed, or
+	// empty.
 	Scanned struct {
 		Scan    Scan
 		Rows    []Row
 		Next    []byte
 		Failure string
 	}
-	// Polled has the disk's health: Refuses is why it takes no changes, or empty.
+	// Polled reports the disk's health. Refuses is why the disk rejects writes, or empty.
 	Polled struct{ Refuses string }
-	// Verified says that a read has found a shard's rows corrupt, or that a read of all of them has not.
+	// Verified reports that a read has found a shard's rows corrupt, or that a read of all of them has succeeded.
 	Verified struct {
 		Place   Place
 		Corrupt bool
@@ -164,30 +170,32 @@ func (Verified) event()    {}
 
 // The commands.
 type (
-	// Write changes a copy on the disk, wholly or not at all, in the order of the fields.
+	// Write changes a replica on the disk atomically, in the order of the fields.
 	Write struct {
 		Place Place
-		Wipe  bool       // the rows and the head go
-		Unlog []Position // records that are kept beside the rows no longer
-		Apply []Record   // whose rows are written
-		Log   []Record   // that are kept beside the rows
-		Head  *Head
-		// Roster takes the place of the store's roster. A write that has nothing else has no Place.
+		Wipe  bool       // delete the rows and the head
+		Unlog []Position // records to delete from the stored log
+		Apply []Record   // records to apply to the rows
+		Log   []Record   // records to add to the stored log
+		Head  *Head      // the new head; nil if the replica has none
+		// Roster replaces the store's roster. A write that has nothing else has no Place.
 		Roster *Roster
 		// Revision, unless it is 0, raises that of the store's roster.
 		Revision uint64
-		// Lazy says that the write is done once it can be read. It has to be durable only when a later one is.
+		// Lazy lets the write finish as soon as it is readable. It must be durable once a later write is. A write that
+		// adds or truncates records is never lazy.
 		Lazy bool
 	}
-	// Send sends a message, which may get lost. Bulk ones have a connection of their own.
+	// Send sends a message, which may be lost. Bulk messages use a separate connection.
 	Send struct {
 		To      sharding.Member
 		Message *Message
 		Bulk    bool
 	}
-	// ToCoordinator sends a message to the leader. The machine repeats it while it matters.
+	// ToCoordinator sends a message to the leader. The machine repeats it for as long as it is needed.
 	ToCoordinator struct{ Message protocol.Message }
-	// Scan asks for the next rows of a shard as they are now. The shell sets the pace of copying by when it answers.
+	// Scan asks for the next rows of a shard in their current state. The shell limits the rate of a snapshot by
+	// delaying its answer.
 	Scan struct {
 		Place Place
 		Try   uint64
@@ -195,12 +203,14 @@ type (
 		// Verify asks for a check of all rows instead. The answer has none.
 		Verify bool
 	}
-	// Advanced says that what rests on records up to Sure may leave, and that the rows have those up to Shown.
+	// Advanced reports that the records up to Committed are committed, so their writes may be acknowledged. Those up
+	// to Applied can also be read from the rows. Applied never exceeds Committed.
 	Advanced struct {
 		Place       Place
 		Sure, Shown Position
 	}
-	// Ended says that a log takes no more: the disk was Lost, or else the shard has a newer owner.
+	// Ended reports that a log accepts no more records: the disk was Lost, or this node's epoch is over. The outcome
+	// of its uncommitted records is unknown.
 	Ended struct {
 		Place Place
 		Lost  bool

@@ -46,12 +46,13 @@ func (m *Machine) discardBatch() {
 
 // replicate gives an owner's new records to its disk and its replicas, and applies the committed ones.
 func (m *Machine) replicate(s *shard) {
-	if s.logged < s.end() || s.owner.sure > s.head.Applied.At {
-		m.save(s)
+	if s.logged < s.end() || s.owner.committed > s.head.Applied.At {
+		m.writeLog(s)
 	}
 	for _, p := range s.owner.peers {
-		if m.feed(s, p); m.waitsForSuspect(s, p) {
-			m.fail(s, p, silent)
+		m.sendPending(s, p)
+		if m.waitsForSuspect(s, p) {
+			m.failPeer(s, p, reasonSilent)
 		}
 	}
 }

@@ -15,7 +15,7 @@ func (s *site) setBatched(entity, value string) {
 func TestBatch(t *testing.T) {
 	for _, flush := range []Event{Flush{}, Ticked{}} {
 		a, b, _ := pair(t)
-		before := a.sure
+		before := a.committed
 		a.setBatched("x", "2")
 		a.setBatched("y", "3")
 		require.Empty(t, a.out)
@@ -24,9 +24,9 @@ func TestBatch(t *testing.T) {
 		a.step(flush)
 		require.Len(t, a.out, 1)
 		require.Len(t, a.out[0].Message.Records, 2)
-		require.Equal(t, before, a.sure)
+		require.Equal(t, before, a.committed)
 		talk(a, b)
-		require.Equal(t, before+2, a.sure)
+		require.Equal(t, before+2, a.committed)
 		require.Equal(t, map[string]string{"x": "2", "y": "3"}, a.rows)
 
 		a.wait(50 * time.Millisecond)
@@ -51,7 +51,7 @@ func TestLastChange(t *testing.T) {
 	committed := a.end()
 	a.setBatched("z", "3") // the next flush applies y
 	talk(a, b)
-	require.Equal(t, committed, a.sure)
+	require.Equal(t, committed, a.committed)
 	require.NotContains(t, a.rows, "y")
 	for entity, want := range map[string]Position{"x": 0, "y": committed, "z": 0} {
 		require.Equal(t, want, a.m.LastChange(here, 1, entity), entity)

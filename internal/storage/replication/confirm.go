@@ -21,13 +21,13 @@ type confirmation struct {
 }
 
 func (m *Machine) needsConfirmation(s *shard) bool {
-	switch c := s.copies; {
-	case c.Min == 0 || !c.Has(m.cfg.Store) || s.home.IsZero():
+	switch c := s.replicas; {
+	case c.Min == 0 || !c.Has(m.cfg.Store) || s.mapOwner.IsZero():
 		return false
 	case s.owner != nil:
-		return c.Min > 1 && !s.current && !s.owner.begun
+		return c.Min > 1 && !s.confirmed && !s.owner.begun
 	}
-	return !s.current || s.head.Corrupt
+	return !s.confirmed || s.head.Corrupt
 }
 
 func (m *Machine) queueConfirmation(s *shard) {
@@ -36,50 +36,52 @@ func (m *Machine) queueConfirmation(s *shard) {
 	}
 }
 
-func (m *Machine) confirm() {
-	for n := 0; m.loaded && n < confirmsPerTick && len(m.confirmations) > 0 && m.confirmations[0].due <= m.at; n++ {
+// sendConfirmations takes the due shards from the queue. It begins an owner's term, and sends a follower's Sync.
+func (m *Machine) sendConfirmations() {
+	for n := 0; m.loaded && n < confirmsPerTick && len(m.confirmations) > 0 && m.confirmations[0].due <= m.now; n++ {
 		s := m.confirmations[0].shard
 		m.confirmations, s.queued = m.confirmations[1:], false
 		switch {
 		case !m.needsConfirmation(s):
 		case s.owner != nil:
-			m.begin(s)
+			m.beginTerm(s)
 		default:
-			if s.home != m.cfg.Self {
-				m.do(Send{To: s.home, Message: &Message{Kind: Sync, Place: s.place}})
+			if s.mapOwner != m.cfg.Self {
+				m.emit(Send{To: s.mapOwner, Message: &Message{Kind: Sync, Place: s.place}})
 			}
-			s.queued, m.confirmations = true, append(m.confirmations, confirmation{s, m.at.Add(m.cfg.Patience / 2)})
+			s.queued, m.confirmations = true, append(m.confirmations, confirmation{s, m.now.Add(m.cfg.Patience / 2)})
 		}
 	}
 }
 
-// heardFrom takes Sync and Ready, which belong to no term.
-func (m *Machine) heardFrom(s *shard, ev Received) {
+// handleSyncOrReady handles the two messages from followers that belong to no term.
+func (m *Machine) handleSyncOrReady(s *shard, ev Received) {
 	o := s.owner
 	i := slices.IndexFunc(o.peers, func(p *peer) bool { return m.members[p.store] == ev.From && p.stage == InSet })
 	switch {
 	case i < 0:
 	case ev.Message.Kind == Ready:
-		o.peers[i].ready = m.at
+		o.peers[i].readyAt = m.now
 		m.watch(s)
 	case m.loaded && !o.begun:
-		m.begin(s)
+		m.beginTerm(s)
 	case m.loaded && o.peers[i].sent >= o.first: // otherwise the first record is the answer
 		m.sendRecords(s, o.peers[i], o.peers[i].sent)
 	}
 }
 
-// Recovering counts the replicas of this store whose shards have an owner, and that are not yet known to be in sync.
+// Recovering returns the number of this store's replicas whose shards have an owner, and that are not yet known to be
+// in sync.
 func (m *Machine) Recovering() (n int) {
 	for _, s := range m.all {
-		switch c, own := s.copies, m.cfg.Store; {
-		case c == nil || c.Min == 0 || s.home.IsZero():
+		switch c, own := s.replicas, m.cfg.Store; {
+		case c == nil || c.Min == 0 || s.mapOwner.IsZero():
 		case s.owner != nil:
 			if m.mustCompare(s) {
 				n++
 			}
 		case c.Has(own):
-			if !s.current {
+			if !s.confirmed {
 				n++
 			}
 		case slices.Contains(c.Former, own), c.IsStandby(own) && len(c.Set) <= len(c.Standbys()): // else it only moves

@@ -16,11 +16,11 @@ const storeWindow = 12 << 20
 
 // flow is the traffic of in-sync replicas to one store.
 type flow struct {
-	inFlight int64
-	acked    sharding.Instant // the latest acknowledgement that showed progress
-	waiting  []waiter
-	sent     uint64 // the number of the latest Append
-	arrived  uint64 // that of the latest Append which the store has acknowledged
+	inFlight int64            // the sum of peer.inFlight
+	acked    sharding.Instant // when an acknowledgement last showed progress
+	waiting  []waiter         // the peers that wait for the window, in order
+	sent     uint64           // the number of the latest Append
+	arrived  uint64           // that of the latest Append which the store has acknowledged
 }
 
 type waiter struct {
@@ -39,10 +39,10 @@ func (m *Machine) flowOf(p *peer) *flow {
 	return p.flow
 }
 
-// account updates a peer's share of the window.
-func (m *Machine) account(s *shard, p *peer) {
+// updateInFlight recomputes a peer's share of the window.
+func (m *Machine) updateInFlight(s *shard, p *peer) {
 	var bytes int64
-	if p.stage >= Counted && p.failed == "" && p.sent != p.acked {
+	if p.stage >= Counted && p.failure == "" && p.sent != p.acked {
 		bytes = s.bytes(p.acked, p.sent)
 	}
 	m.flowOf(p).inFlight += bytes - p.inFlight
@@ -51,15 +51,15 @@ func (m *Machine) account(s *shard, p *peer) {
 
 func (f *flow) fits(bytes int64) bool { return f.inFlight == 0 || f.inFlight+bytes <= storeWindow }
 
-// admit reports whether a message may be sent now. Otherwise the peer waits for its turn.
+// admit reports whether a message may be sent now. If not, it queues the peer for the window.
 func (m *Machine) admit(s *shard, p *peer, to Position) bool {
-	m.account(s, p)
+	m.updateInFlight(s, p)
 	f := p.flow
 	if p.stage < Counted || len(f.waiting) == 0 && f.fits(s.bytes(p.sent, to)) {
 		return true
 	}
-	if !p.waits {
-		p.waits, f.waiting = true, append(f.waiting, waiter{s, p})
+	if !p.waitsForWindow {
+		p.waitsForWindow, f.waiting = true, append(f.waiting, waiter{s, p})
 	}
 	return false
 }
@@ -67,81 +67,85 @@ func (m *Machine) admit(s *shard, p *peer, to Position) bool {
 // unordered is the number of Appends to a joiner. They use another connection, and prove nothing about the others.
 const unordered = 1
 
-// number returns the number of the next Append, before the peer's position is advanced.
-func (m *Machine) number(p *peer, hasRecords bool) uint64 {
+// nextNumber allocates the number of the next Append. It must be called before peer.sent is advanced.
+func (m *Machine) nextNumber(p *peer, hasRecords bool) uint64 {
 	if p.stage < Counted {
 		p.oldest, p.newest = 0, 0
 		return unordered
 	}
 	f := m.flowOf(p)
-	if f.sent = max(f.sent, unordered) + 1; hasRecords {
-		if p.newest = f.sent; p.sent == p.acked {
+	f.sent = max(f.sent, unordered) + 1
+	if hasRecords {
+		p.newest = f.sent
+		if p.sent == p.acked {
 			p.oldest = f.sent
 		}
 	}
 	return f.sent
 }
 
-// noteArrival takes an acknowledgement, before the peer's position is advanced.
+// noteArrival records an acknowledgement in the flow. It must be called before peer.acked is advanced.
 func (m *Machine) noteArrival(p *peer, ack *Message) {
 	f := m.flowOf(p)
 	if number := min(ack.Number, f.sent); number > f.arrived || p.stage >= Counted && ack.Mark.At > p.acked {
-		f.arrived, f.acked = max(f.arrived, number), m.at
+		f.arrived, f.acked = max(f.arrived, number), m.now
 	}
 }
 
 // isQueued reports whether a peer's oldest unacknowledged Append may still be on its way.
 func (p *peer) isQueued() bool { return p.sent > p.acked && p.oldest > 0 && p.oldest > p.flow.arrived }
 
-// repeat follows a timeout. A term's first record is always resent.
-func (m *Machine) repeat(s *shard, p *peer) {
+// resend sends the unacknowledged records again. If they may still be in flight, it only asks for an acknowledgement,
+// but a term's first record is always resent.
+func (m *Machine) resend(s *shard, p *peer) {
 	if p.isQueued() && p.acked >= s.owner.first {
 		m.sendEmpty(s, p)
 		return
 	}
-	p.sent, p.repeated = p.acked, m.at
-	m.feed(s, p)
+	p.sent, p.resentAt = p.acked, m.now
+	m.sendPending(s, p)
 }
 
 // sendEmpty asks for an acknowledgement, at most once per timeout.
 func (m *Machine) sendEmpty(s *shard, p *peer) {
-	if m.at.Sub(p.probed) >= m.repeatAfter() {
-		p.probed = m.at
+	if m.now.Sub(p.emptySentAt) >= m.retryInterval() {
+		p.emptySentAt = m.now
 		m.sendAppend(s, p, p.acked, p.acked)
 	}
 }
 
-// excuse stops the clock of a peer that is behind other shards, for as long as its store acknowledges those. The
-// silence that led to a resend still counts.
-func (p *peer) excuse() {
+// pauseTimeout extends the timeout of a peer that is queued behind other shards, for as long as its store acknowledges
+// those. The silence that led to a resend still counts.
+func (p *peer) pauseTimeout() {
 	if !p.isQueued() && !p.isHeldBack() {
 		return
 	}
-	if waited := p.flow.acked.Sub(max(p.since, p.repeated)); waited > 0 {
-		p.since, p.repeated = p.since.Add(waited), p.flow.acked
+	if waited := p.flow.acked.Sub(max(p.since, p.resentAt)); waited > 0 {
+		p.since, p.resentAt = p.since.Add(waited), p.flow.acked
 	}
 }
 
 // isHeldBack reports whether a peer waits for the window with nothing in flight, and so with nothing to resend.
-func (p *peer) isHeldBack() bool { return p.waits && p.sent == p.acked }
+func (p *peer) isHeldBack() bool { return p.waitsForWindow && p.sent == p.acked }
 
 // drain sends one message for each waiting peer in turn, while the window has room.
 func (m *Machine) drain(f *flow) {
 	for len(f.waiting) > 0 {
 		s, p := f.waiting[0].shard, f.waiting[0].peer
 		if m.hasBegun(s) && s.owner.hasPeer(p) && s.canSend(p) {
-			to := s.nextMessage(p)
+			to := s.nextAppendEnd(p)
 			if !f.fits(s.bytes(p.sent, to)) {
 				return
 			}
-			p.excuse()
+			p.pauseTimeout()
 			m.sendRecords(s, p, to)
-			if m.account(s, p); s.canSend(p) {
+			m.updateInFlight(s, p)
+			if s.canSend(p) {
 				f.waiting = append(f.waiting[1:], waiter{s, p})
 				continue
 			}
 		}
-		p.waits, f.waiting = false, f.waiting[1:]
+		p.waitsForWindow, f.waiting = false, f.waiting[1:]
 	}
 }
 
@@ -155,8 +159,9 @@ func (m *Machine) recountFlows() {
 			continue
 		}
 		for _, p := range s.owner.peers {
-			if p.inFlight = 0; s.owner.begun {
-				m.account(s, p)
+			p.inFlight = 0
+			if s.owner.begun {
+				m.updateInFlight(s, p)
 			}
 		}
 	}

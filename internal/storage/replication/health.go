@@ -14,16 +14,16 @@ import (
 // corrupt or the others make up the minimum. Otherwise it stays, and the new owner treats it as any stalled replica.
 // If no replica is healthy, the shard stays where it is.
 
-const corrupt = "its replica is corrupt"
+const reasonCorrupt = "its replica is corrupt"
 
 // health is what the machine knows of its disk.
 type health struct {
-	matters      bool   // some shard can be handed over
+	canHandOver  bool   // some shard has a minimum, and so supports a handover
 	fault        string // the diagnosis; empty: the disk is healthy
-	refuses      string
+	refuses      string // why the disk rejects writes, from Polled
 	refusesSince sharding.Instant
 	progress     sharding.Instant    // when a write was last done, or began on an idle disk
-	failed       [2]sharding.Instant // the latest two times of Lost
+	failedAt     [2]sharding.Instant // the times of the last two Lost events, newest first
 	stall        time.Duration       // the longest recent wait for the disk
 	stalledAt    sharding.Instant
 }
@@ -32,36 +32,36 @@ type health struct {
 func (m *Machine) noteStall() {
 	h := &m.health
 	var stall time.Duration
-	if len(m.writing) > 0 {
-		stall = m.at.Sub(max(h.progress, m.awake))
+	if len(m.pending) > 0 {
+		stall = m.now.Sub(max(h.progress, m.resumedAt))
 	}
-	if stall >= h.stall || m.at.Sub(h.stalledAt) > m.grace() {
-		h.stall, h.stalledAt = stall, m.at
+	if stall >= h.stall || m.now.Sub(h.stalledAt) > m.longTimeout() {
+		h.stall, h.stalledAt = stall, m.now
 	}
 }
 
-// replicaPatience is how long a replica may delay a record. It grows when this node's own disk stalls: the cause is
-// then likely the load or shared storage, and an eviction would cost a replica and add the load of rebuilding it.
-func (m *Machine) replicaPatience() time.Duration {
-	return min(m.cfg.Patience+2*m.health.stall, m.grace())
+// replicaTimeout returns how long a follower may delay a record. It grows when this node's own disk stalls: the cause
+// is then likely the load or shared storage, and an eviction would cost a replica and add the load of rebuilding it.
+func (m *Machine) replicaTimeout() time.Duration {
+	return min(m.cfg.Patience+2*m.health.stall, m.longTimeout())
 }
 
-func (m *Machine) polled(refuses string) {
+func (m *Machine) handlePolled(refuses string) {
 	h := &m.health
 	if h.refuses == "" {
-		h.refusesSince = m.at
+		h.refusesSince = m.now
 	}
 	h.refuses = refuses
 }
 
 func (m *Machine) failsRepeatedly() bool {
-	before := m.health.failed[1]
-	return before != 0 && m.at.Sub(before) < m.grace()
+	before := m.health.failedAt[1]
+	return before != 0 && m.now.Sub(before) < m.longTimeout()
 }
 
 func (m *Machine) needsDiagnosis() bool {
 	h := &m.health
-	return h.fault != "" || h.matters && (len(m.writing) > 0 || !m.loaded || h.refuses != "" || m.failsRepeatedly())
+	return h.fault != "" || h.canHandOver && (len(m.pending) > 0 || !m.loaded || h.refuses != "" || m.failsRepeatedly())
 }
 
 // diagnose updates the fault. A brief one is not worth a handover.
@@ -70,11 +70,11 @@ func (m *Machine) diagnose() {
 	was := h.fault
 	m.noteStall()
 	switch {
-	case !m.loaded && m.waited(h.failed[0], 2*m.cfg.Patience), m.failsRepeatedly():
+	case !m.loaded && m.elapsed(h.failedAt[0], 2*m.cfg.Patience), m.failsRepeatedly():
 		h.fault = "its disk fails"
-	case h.refuses != "" && m.waited(h.refusesSince, m.cfg.Patience):
+	case h.refuses != "" && m.elapsed(h.refusesSince, m.cfg.Patience):
 		h.fault = h.refuses
-	case len(m.writing) > 0 && m.waited(h.progress, 5*m.cfg.Patience):
+	case len(m.pending) > 0 && m.elapsed(h.progress, 5*m.cfg.Patience):
 		h.fault = "its disk hangs"
 	default:
 		h.fault = ""
@@ -90,21 +90,21 @@ func (m *Machine) diagnose() {
 }
 
 // verified persists whether a replica is corrupt, so that it cannot rejoin by catching up after a restart.
-func (m *Machine) verified(ev Verified) {
+func (m *Machine) handleVerified(ev Verified) {
 	s := m.shards[ev.Place]
 	// Nothing is written before the map has come: a stale store must register with the count that it was found with.
-	if s == nil || s.copies == nil || !m.loaded || !s.kept || s.head.Corrupt == ev.Corrupt {
+	if s == nil || s.replicas == nil || !m.loaded || !s.hasHead || s.head.Corrupt == ev.Corrupt {
 		return
 	}
 	s.head.Corrupt = ev.Corrupt
-	m.write(s, &Write{}, writing{})
+	m.write(s, &Write{}, pendingWrite{})
 	m.review(s)
 }
 
-// Replicas lists the shards of which this store has a complete replica, and those among them that are corrupt.
+// Replicas returns the shards of which this store has a complete replica, and those whose replica is corrupt.
 func (m *Machine) Replicas() (complete, corrupt []Place) {
 	for _, s := range m.all {
-		if s.isWhole() {
+		if s.isComplete() {
 			complete = append(complete, s.place)
 		}
 		if s.head.Corrupt {
@@ -114,28 +114,29 @@ func (m *Machine) Replicas() (complete, corrupt []Place) {
 	return complete, corrupt
 }
 
-// IsCorrupt says that this store's replica of a shard is known to be corrupt.
+// IsCorrupt reports whether this store's replica of a shard is known to be corrupt.
 func (m *Machine) IsCorrupt(p Place) bool { return m.shards[p] != nil && m.shards[p].head.Corrupt }
 
-// Fault says why the disk is unfit to own shards, or is empty.
+// Fault returns why the disk is unfit to own shards, or "".
 func (m *Machine) Fault() string { return m.health.fault }
 
-// faultOf says why this node should not own a shard, or is empty.
+// faultOf returns why this node should not own a shard, or "".
 func (m *Machine) faultOf(s *shard) string {
 	if s.head.Corrupt {
-		return corrupt
+		return reasonCorrupt
 	}
 	return m.health.fault
 }
 
-// reviewHealth probes the replicas of a shard that this node should not own, and reports whether it is one.
+// reviewHealth probes the followers of a shard that this node should hand over, and reports whether it should.
 func (m *Machine) reviewHealth(s *shard) bool {
 	o := s.owner
-	if m.faultOf(s) == "" || s.copies.Min == 0 || len(s.copies.Set) == 1 || m.cfg.Off.Handover {
+	if m.faultOf(s) == "" || s.replicas.Min == 0 || len(s.replicas.Set) == 1 || m.cfg.Off.Handover {
 		return false
 	}
-	if m.watch(s); m.at >= o.probeAt {
-		o.probeAt = m.at.Add(m.cfg.Patience)
+	m.watch(s)
+	if m.now >= o.probeAt {
+		o.probeAt = m.now.Add(m.cfg.Patience)
 		for _, p := range o.peers {
 			if p.stage == InSet {
 				m.send(s, p, &Message{Kind: Probe})
@@ -145,42 +146,44 @@ func (m *Machine) reviewHealth(s *shard) bool {
 	return true
 }
 
-func (m *Machine) probed(ev Received) {
+// handleProbe replies Ready if this replica is in the set and fit to succeed the owner.
+func (m *Machine) handleProbe(ev Received) {
 	s := m.shards[ev.Message.Place]
-	if s != nil && s.copies.Has(m.cfg.Store) && s.home == ev.From && m.loaded && s.isSound() &&
+	if s != nil && s.replicas.Has(m.cfg.Store) && s.mapOwner == ev.From && m.loaded && s.isUsable() &&
 		cmp.Or(ev.Refuses, m.health.refuses, m.health.fault) == "" {
-		m.do(s.answer(ev, &Message{Kind: Ready}))
+		m.emit(s.replyTo(ev, &Message{Kind: Ready}))
 	}
 }
 
-// giveAway turns a request into one that gives the shard to another replica, if there is a reason and a replica.
-func (m *Machine) giveAway(s *shard, want *protocol.SetChange) bool {
-	o, c := s.owner, s.copies
-	var heirs []sharding.Incarnation
+// requestHandover replaces want with a request that gives the shard to a successor, and reports whether it did. The
+// successor is a follower that is ahead, or one that has recently answered the Probe of a faulty owner.
+func (m *Machine) requestHandover(s *shard, want *protocol.SetChange) bool {
+	o, c := s.owner, s.replicas
+	var successors []sharding.Incarnation
 	why, leaves := m.faultOf(s), s.head.Corrupt
-	if o.better != nil && c.Has(o.better.store) {
-		heirs = append(heirs, o.better.store)
+	if o.ahead != nil && c.Has(o.ahead.store) {
+		successors = append(successors, o.ahead.store)
 		why, leaves = "its disk lacks writes that another replica has", true
 	}
 	for _, p := range o.peers {
-		if why != "" && p.stage == InSet && !p.lost && p.ready != 0 && m.at.Sub(p.ready) < 2*m.cfg.Patience {
-			heirs = append(heirs, p.store)
+		if why != "" && p.stage == InSet && !p.lost && p.readyAt != 0 && m.now.Sub(p.readyAt) < 2*m.cfg.Patience {
+			successors = append(successors, p.store)
 		}
 	}
-	if len(heirs) == 0 {
+	if len(successors) == 0 {
 		return false
 	}
-	set := heirs[:1:1]
+	set := successors[:1:1]
 	for _, store := range c.Set {
-		if store != heirs[0] && store != m.cfg.Store {
+		if store != successors[0] && store != m.cfg.Store {
 			set = append(set, store)
 		}
 	}
 	*want = protocol.SetChange{Shard: want.Shard, Epoch: want.Epoch, Number: c.Number, Task: c.Task, Set: set, Why: why}
-	if leaves || len(heirs) >= int(c.Min) {
+	if leaves || len(successors) >= int(c.Min) {
 		want.Failed = m.cfg.Store
 	} else {
-		want.Heir, want.Set, s.handsOver = heirs[0], slices.Clone(c.Set), o.epoch
+		want.Heir, want.Set, s.handoverEpoch = successors[0], slices.Clone(c.Set), o.epoch
 	}
 	return true
 }

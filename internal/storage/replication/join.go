@@ -7,137 +7,140 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// A snapshot is read piece by piece while the shard is written to, so its rows are of several moments. All are at
-// least as new as the position at which it began. The copy then gets every record behind that position. A record sets
-// rows whatever they were, so the copy ends up with the owner's rows, and no disk has to keep an old state meanwhile.
+// A snapshot is read piece by piece while the shard is being written, so its rows come from different times. All are
+// at least as new as the position at which it began. The joiner then gets every record after that position. A record
+// overwrites rows regardless of their values, so the joiner ends up with the owner's rows, and no disk has to keep an
+// old state meanwhile.
 
-// Stage says how far a copy has come.
+// Stage is how far a follower has come on its way into the set.
 type Stage uint8
 
 // The stages, in order.
 const (
-	Queued   Stage = iota // it waits for its turn, or was given up
-	Starting              // the owner's first record is on its way
-	Offered
-	Filling  // it gets the snapshot
-	Catching // it gets the records, and holds up none
-	Counted  // no record is sure without it
-	Asked    // it has all that is sure, and the leader is asked for its entry
-	InSet
+	Queued   Stage = iota // it waits for a slot, or has failed
+	Starting              // the owner waits until its log so far is applied, or durable if the minimum is above 1
+	Offered               // the owner waits for it to accept an offer; see offerStep
+	Filling               // it receives the snapshot
+	Catching              // it receives records, but commits do not wait for it
+	Counted               // commits wait for it from here on
+	Asked                 // it has every committed record, and the owner asks the leader to add it
+	InSet                 // the map has it in the set
 )
 
-// String gives the stage's name.
+// String returns the stage's name.
 func (s Stage) String() string {
 	return [...]string{"queued", "starting", "offered", "filling", "catching", "counted", "asked", "in set"}[s]
 }
 
 const (
-	piecesAhead = 4 // that are on their way to one copy
-	maxTries    = 3 // snapshots for one task
-	smallLag    = 16 << 10
+	maxPiecesInFlight = 4        // unacknowledged pieces for one joiner
+	maxTries          = 3        // attempts for one task
+	smallLag          = 16 << 10 // the backlog, in bytes, at which a joiner can be counted
 )
 
-// join is the way of one copy into the set.
+// join is the owner's state for adding one replica to the set.
 type join struct {
 	*peer
 	shard    *shard
-	task     uint64
-	failures int
-	isSmall  bool // it runs in the queue of small joins
-	isLarge  bool // it has turned out not to belong there
+	task     uint64 // the map's task; the join ends when that changes
+	failures int    // the attempts that have failed
+	isSmall  bool   // it is in the queue of small joins
+	isLarge  bool   // it has turned out to need a snapshot, so it is never small again
 	attempt
 }
 
-// attempt is one snapshot and what follows it.
+// attempt is one try at a join: a snapshot or a resumption, and the records after it.
 type attempt struct {
-	try            uint64
+	try            uint64 // its number, unique in this process
 	step           offerStep
-	pieces, filled uint64 // sent, and acknowledged
-	next           []byte // where the snapshot goes on
-	scanning, last bool
-	scannedAt      sharding.Instant // when the last piece was asked for
-	bytes          int64            // of the pieces
-	began          sharding.Instant // of the stage
-	from           int64            // how far the log had come then, in bytes
-	backlog        int64            // when catching began
-	near           sharding.Instant // when all records were first on their way
-	until          Position         // the stage ends when this record is through
+	pieces, filled uint64           // how many pieces were sent, and how many acknowledged
+	next           []byte           // where the next Scan continues
+	scanning, last bool             // a Scan is pending; the last piece was sent
+	scannedAt      sharding.Instant // when the latest Scan was emitted
+	bytes          int64            // the size of the pieces sent
+	stageBegan     sharding.Instant // when the current stage began
+	stageOffset    int64            // the offset of the log's end at that time
+	backlog        int64            // the bytes of records that the joiner lacked at that time
+	allSentAt      sharding.Instant // when it had first been sent all records
+	until          Position         // the end of the log when the stage Starting or Counted began
 }
 
-// isOver says that the task has ended, or waits for its end.
+// isOver reports whether the join's task has ended, or the join has failed.
 func (j *join) isOver() bool {
-	return j.shard.owner == nil || j.shard.owner.join != j || j.failed != ""
+	return j.shard.owner == nil || j.shard.owner.join != j || j.failure != ""
 }
 
-// retryJoin begins anew after a snapshot has failed.
+// retryJoin restarts a join whose attempt has failed, or fails it after maxTries.
 func (m *Machine) retryJoin(s *shard, why string) {
 	j := s.owner.join
-	if j.failures++; j.failures < maxTries {
+	j.failures++
+	if j.failures < maxTries {
 		m.restartJoin(s)
 	} else {
-		m.fail(s, j.peer, why)
+		m.failPeer(s, j.peer, why)
 	}
 }
 
-func (m *Machine) enter(j *join, stage Stage) {
+func (m *Machine) enterStage(j *join, stage Stage) {
 	s := j.shard
-	j.stage, j.began, j.since, j.sent = stage, m.at, m.at, j.acked
-	j.from, j.backlog = s.upTo(s.end()), s.bytes(j.acked, s.end())
+	j.stage, j.stageBegan, j.since, j.sent = stage, m.now, m.now, j.acked
+	j.stageOffset, j.backlog = s.offset(s.end()), s.bytes(j.acked, s.end())
 }
 
-// advanceJoin takes the steps that have become possible.
+// advanceJoin moves a join through the stages whose conditions are met.
 func (m *Machine) advanceJoin(s *shard) {
 	o, j := s.owner, s.owner.join
 	// With a minimum, the first record may be unable to commit until this very replica is in the set.
-	if j.stage == Starting && (o.shown >= j.until || s.copies.Min > 1 && o.durable >= j.until) {
-		j.acked = min(j.acked, o.shown)
-		if s.copies.Min > 0 && !s.copies.Fresh {
+	if j.stage == Starting && (o.applied >= j.until || s.replicas.Min > 1 && o.durable >= j.until) {
+		j.acked = min(j.acked, o.applied)
+		if s.replicas.Min > 0 && !s.replicas.Fresh {
 			j.step = comparing
 		}
-		m.enter(j, Offered)
-		m.offer(j)
+		m.enterStage(j, Offered)
+		m.sendOffer(j)
 	}
-	if j.stage == Filling && !j.scanning && !j.last && j.pieces-j.filled < piecesAhead && !m.scanYields(j) {
-		j.scanning, j.scannedAt = true, m.at
-		m.do(Scan{Place: s.place, Try: j.try, From: j.next})
+	if j.stage == Filling && !j.scanning && !j.last && j.pieces-j.filled < maxPiecesInFlight && !m.scanYields(j) {
+		j.scanning, j.scannedAt = true, m.now
+		m.emit(Scan{Place: s.place, Try: j.try, From: j.next})
 	}
 	if j.stage == Filling && j.last && j.filled == j.pieces {
-		m.enter(j, Catching)
-		m.feed(s, j.peer)
+		m.enterStage(j, Catching)
+		m.sendPending(s, j.peer)
 	}
 	if j.stage == Catching && m.hasCaughtUp(j) {
-		m.enter(j, Counted) // what is on its way goes once more, over the connection of records
+		m.enterStage(j, Counted) // the records in flight are resent on the ordinary connection
 		j.until = s.end()
-		m.feed(s, j.peer)
+		m.sendPending(s, j.peer)
 	}
 	if j.stage == Counted && min(j.acked, o.durable) >= j.until {
-		j.stage, o.askAt = Asked, 0
+		j.stage, o.requestAt = Asked, 0
 		m.reviewSet(s)
 	}
 }
 
-// hasCaughtUp says that a copy may count. Writers then wait for all that is on its way to it, so that should be little.
-// A shard that is written to quickly has more on its way at all times.
+// hasCaughtUp reports whether a joiner may be counted. Writes then wait for its backlog, so that should be small. A
+// busy shard's backlog may never be small, so Config.Timeout after all records were first sent is enough too.
 func (m *Machine) hasCaughtUp(j *join) bool {
 	s := j.shard
 	if j.sent < s.logged {
 		return false
 	}
-	j.near = cmp.Or(j.near, m.at)
-	return s.bytes(j.acked, s.end()) <= smallLag || m.at.Sub(j.near) >= m.cfg.Patience
+	j.allSentAt = cmp.Or(j.allSentAt, m.now)
+	return s.bytes(j.acked, s.end()) <= smallLag || m.now.Sub(j.allSentAt) >= m.cfg.Patience
 }
 
-func (m *Machine) offer(j *join) {
-	if m.roll.writes > 0 { // the roster has to name the store first
-		j.since = m.at
+// sendOffer sends the Offer or Compare that the join's step calls for.
+func (m *Machine) sendOffer(j *join) {
+	if m.rosters.writes > 0 { // the roster has to name the store first
+		j.since = m.now
 		return
 	}
-	j.repeated = m.at
+	j.resentAt = m.now
 	msg := &Message{Kind: Offer, Try: j.try, Task: j.task, Mark: j.shard.mark(j.acked), Resume: j.step == resuming}
 	msg.Lags, msg.Lost = j.acked < j.shard.owner.first, m.joinPriority(j) == blocking
 	switch j.step {
 	case verifying:
-		j.since = m.at
+		j.since = m.now
 		return
 	case comparing:
 		msg.Kind, msg.Mark = Compare, j.shard.base
@@ -146,25 +149,26 @@ func (m *Machine) offer(j *join) {
 	m.send(j.shard, j.peer, msg)
 }
 
-func (m *Machine) joinAnswered(s *shard, msg *Message) {
+func (m *Machine) handleJoinReply(s *shard, msg *Message) {
 	switch j := s.owner.join; {
 	case msg.Kind == Refused:
 		m.retryJoin(s, msg.Why)
 	case msg.Kind == Busy && j.stage == Offered:
-		j.since = m.at
+		j.since = m.now
 	case msg.Kind == Compared && j.stage == Offered && j.step == comparing:
-		m.compared(j, msg)
+		m.handleCompared(j, msg)
 	case msg.Kind == Filled && j.stage == Offered && j.step == resuming:
-		m.enter(j, Catching)
-		m.feed(s, j.peer)
+		m.enterStage(j, Catching)
+		m.sendPending(s, j.peer)
 	case msg.Kind == Filled && j.stage == Offered && j.step == copying:
-		m.enter(j, Filling)
+		m.enterStage(j, Filling)
 	case msg.Kind == Filled && j.stage == Filling && msg.Number > j.filled && msg.Number <= j.pieces:
-		j.filled, j.since = msg.Number, m.at
+		j.filled, j.since = msg.Number, m.now
 	}
 }
 
-func (m *Machine) scanned(ev Scanned) {
+// handleScanned sends the next piece of a snapshot, or the offer if the scan was a verification.
+func (m *Machine) handleScanned(ev Scanned) {
 	s := m.shard(ev.Scan.Place)
 	if s.owner == nil {
 		return
@@ -174,15 +178,15 @@ func (m *Machine) scanned(ev Scanned) {
 		return
 	}
 	if ev.Failure != "" {
-		m.fail(s, j.peer, ev.Failure)
+		m.failPeer(s, j.peer, ev.Failure)
 		return
 	}
 	if j.filled == j.pieces {
-		j.since = m.at
+		j.since = m.now
 	}
 	if ev.Scan.Verify {
 		j.step = copying
-		m.offer(j)
+		m.sendOffer(j)
 		return
 	}
 	j.pieces++
@@ -197,7 +201,7 @@ func (m *Machine) scanned(ev Scanned) {
 	m.advanceJoin(s)
 }
 
-// reviewJoin repeats an offer, and ends a join that gets nowhere.
+// reviewJoin repeats an offer, and ends a join that makes no progress.
 func (m *Machine) reviewJoin(s *shard) {
 	j := s.owner.join
 	if j == nil || j.stage == Queued || j.stage >= Counted {
@@ -206,19 +210,19 @@ func (m *Machine) reviewJoin(s *shard) {
 	m.watch(s)
 	backlog := s.bytes(j.acked, s.end())
 	outrun := backlog > m.cfg.MaxLog/int64(max(len(m.queueOf(j).running), 1)) ||
-		j.stage == Catching && m.waited(j.began, m.grace()) && backlog > j.backlog
+		j.stage == Catching && m.elapsed(j.stageBegan, m.longTimeout()) && backlog > j.backlog
 	switch {
 	case outrun && j.stage < Filling:
 		m.restartJoin(s)
 	case outrun:
-		m.fail(s, j.peer, fmt.Sprintf("writes outrun copying, and %d MiB of them wait: raise migration.rate or "+
+		m.failPeer(s, j.peer, fmt.Sprintf("writes outrun copying, and %d MiB of them wait: raise migration.rate or "+
 			"migration.pause_log, or try again when less is written", backlog>>20))
-	case j.stage == Offered && m.waited(j.since, 3*m.cfg.Patience):
-		m.joins.mute[j.store] = m.at
-		m.fail(s, j.peer, silent)
-	case j.stage == Offered && m.waited(j.repeated, m.repeatAfter()/4):
-		m.offer(j)
-	case j.stage == Filling && j.filled < j.pieces && m.waited(j.since, m.grace()):
-		m.retryJoin(s, silent)
+	case j.stage == Offered && m.elapsed(j.since, 3*m.cfg.Patience):
+		m.joins.silentAt[j.store] = m.now
+		m.failPeer(s, j.peer, reasonSilent)
+	case j.stage == Offered && m.elapsed(j.resentAt, m.retryInterval()/4):
+		m.sendOffer(j)
+	case j.stage == Filling && j.filled < j.pieces && m.elapsed(j.since, m.longTimeout()):
+		m.retryJoin(s, reasonSilent)
 	}
 }

@@ -11,15 +11,15 @@ import (
 // One that turns out to need a snapshot goes to the other queue, before it has changed anything.
 
 const (
-	smallAtOnce = 16         // times Config.AtOnce
-	smallJoin   = perMessage // bytes of records
+	smallJoinFactor   = 16             // times Config.AtOnce
+	maxSmallJoinBytes = maxAppendBytes // bytes of records
 )
 
-// joins are those of all shards that this node owns.
+// joins schedules the joins of all shards that this node owns.
 type joins struct {
 	small, large joinQueue
-	tries        uint64
-	mute         map[sharding.Incarnation]sharding.Instant // stores that have not answered an offer, and when
+	tries        uint64                                    // the number of the latest attempt
+	silentAt     map[sharding.Incarnation]sharding.Instant // when each store last failed to answer an offer
 }
 
 type joinQueue struct {
@@ -50,11 +50,11 @@ func (m *Machine) enqueue(j *join) {
 
 func (j *join) seemsSmall() bool {
 	s := j.shard
-	returns := s.copies.Min > 0 && slices.Contains(s.copies.Former, j.store) && !s.tail.dropped
-	return !j.isLarge && (s.copies.Fresh || returns) && s.bytes(s.base.At, s.end()) <= smallJoin
+	returns := s.replicas.Min > 0 && slices.Contains(s.replicas.Former, j.store) && !s.tail.dropped
+	return !j.isLarge && (s.replicas.Fresh || returns) && s.bytes(s.base.At, s.end()) <= maxSmallJoinBytes
 }
 
-// release frees the turns of joins that have ended.
+// release frees the slots of joins that have ended.
 func (q *joinQueue) release() {
 	q.running = slices.DeleteFunc(q.running, func(j *join) bool {
 		return j.isOver() || j.stage == Queued || j.stage >= Asked
@@ -64,7 +64,7 @@ func (q *joinQueue) release() {
 // sortJoins enqueues the waiting joins again, because their priorities change with the map.
 func (m *Machine) sortJoins(q *joinQueue) {
 	before := q.waiting
-	q.waiting, q.queued, q.sortedAt = [priorities][]*join{}, 0, m.at
+	q.waiting, q.queued, q.sortedAt = [priorities][]*join{}, 0, m.now
 	for _, joins := range slices.Backward(before[:]) {
 		for _, j := range joins {
 			q.add(j, m.joinPriority(j))
@@ -73,12 +73,12 @@ func (m *Machine) sortJoins(q *joinQueue) {
 }
 
 // nextJoin removes the join that is to start next. It returns nil if none may start.
-func (m *Machine) nextJoin(q *joinQueue, atOnce int) *join {
+func (m *Machine) nextJoin(q *joinQueue, limit int) *join {
 	for p, joins := range slices.Backward(q.waiting[:]) {
 		if len(joins) == 0 {
 			continue
 		}
-		if m.runningFrom(q, priority(p)) >= atOnce {
+		if m.countRunning(q, priority(p)) >= limit {
 			break
 		}
 		q.waiting[p] = joins[1:]
@@ -88,8 +88,8 @@ func (m *Machine) nextJoin(q *joinQueue, atOnce int) *join {
 	return nil
 }
 
-// runningFrom counts the running joins with at least a priority.
-func (m *Machine) runningFrom(q *joinQueue, least priority) (count int) {
+// countRunning returns the number of running joins with at least the given priority.
+func (m *Machine) countRunning(q *joinQueue, least priority) (count int) {
 	if least == routine {
 		return len(q.running)
 	}
@@ -101,33 +101,33 @@ func (m *Machine) runningFrom(q *joinQueue, least priority) (count int) {
 	return count
 }
 
-// startJoins gives free turns to those that wait.
+// startJoins gives free slots to waiting joins.
 func (m *Machine) startJoins() {
 	if m.joins.small.len()+m.joins.large.len() == 0 {
 		return
 	}
 	m.joins.small.release()
 	m.joins.large.release()
-	m.startFrom(&m.joins.small, smallAtOnce*m.cfg.AtOnce)
+	m.startFrom(&m.joins.small, smallJoinFactor*m.cfg.AtOnce)
 	m.startFrom(&m.joins.large, m.cfg.AtOnce)
 }
 
-func (m *Machine) startFrom(q *joinQueue, atOnce int) {
-	if m.at.Sub(q.sortedAt) >= m.cfg.Patience {
+func (m *Machine) startFrom(q *joinQueue, limit int) {
+	if m.now.Sub(q.sortedAt) >= m.cfg.Patience {
 		m.sortJoins(q)
 	}
 	for m.loaded {
-		j := m.nextJoin(q, atOnce)
+		j := m.nextJoin(q, limit)
 		if j == nil {
 			return
 		}
-		at, isMute := m.joins.mute[j.store]
+		at, wasSilent := m.joins.silentAt[j.store]
 		switch s := j.shard; {
 		case j.isOver():
-		case isMute && m.at.Sub(at) < m.cfg.Patience:
-			m.fail(s, j.peer, silent)
+		case wasSilent && m.now.Sub(at) < m.cfg.Patience:
+			m.failPeer(s, j.peer, reasonSilent)
 		case j.isSmall && !j.seemsSmall(), // the shard was written to meanwhile
-			m.runningFrom(q, m.joinPriority(j)) >= atOnce: // its priority has fallen
+			m.countRunning(q, m.joinPriority(j)) >= limit: // its priority has fallen
 			m.enqueue(j)
 		default:
 			q.running = append(q.running, j)
@@ -138,17 +138,17 @@ func (m *Machine) startFrom(q *joinQueue, atOnce int) {
 
 func (m *Machine) startJoin(s *shard, j *join) {
 	m.joins.tries++
-	m.begin(s)
-	if !s.kept || s.end() == 0 {
+	m.beginTerm(s)
+	if !s.hasHead || s.end() == 0 {
 		m.append(s, nil) // from now on the disk has a head
 	}
 	j.stage, j.acked, j.attempt = Starting, s.end(), attempt{try: m.joins.tries, until: s.end()}
-	m.advance(s)
+	m.advanceCommit(s)
 	m.watch(s)
 }
 
-// restartJoin puts a join back into a queue, unless the leader has been asked. An interrupted snapshot goes to the
-// front, because it still has its slot at the receiver, which would answer Busy to a join that took its turn.
+// restartJoin puts a join back into a queue, unless the leader has been asked to add the joiner. An interrupted
+// snapshot goes to the front, because it still has its slot at the receiver, which would answer Busy to another join.
 func (m *Machine) restartJoin(s *shard) {
 	j := s.owner.join
 	if j == nil || j.stage == Queued || j.stage >= Asked {

@@ -96,7 +96,7 @@ func TestRestartedSnapshotsKeepTheirTurns(t *testing.T) {
 		},
 		"the sender's disk fails": func(a *site) {
 			a.scans = nil
-			a.m.lose()
+			a.m.handleLost()
 			a.load()
 		},
 	} {

@@ -14,7 +14,7 @@ import "fmt"
 // Lineage identifies a period in which a store has lost no durable write. Zero proves nothing.
 type Lineage uint64
 
-// Checkpoint says how far a store has written.
+// Checkpoint records how far a store has written.
 type Checkpoint struct {
 	Lineage Lineage
 	Start   uint64 // as in protocol.StoreCount; it differs if the store has run elsewhere, under another witness
@@ -32,7 +32,7 @@ func (c Checkpoint) Resume(witness Checkpoint, fresh Lineage) Checkpoint {
 
 // stampLineage records in the head that the replica is complete, once that is known.
 func (m *Machine) stampLineage(s *shard) {
-	if s.current || m.cfg.Off.Stamp {
+	if s.confirmed || m.cfg.Off.Stamp {
 		s.head.Lineage = m.lineage
 	}
 }
@@ -40,7 +40,7 @@ func (m *Machine) stampLineage(s *shard) {
 // provenComplete reports whether the replica has every record that this store has acknowledged.
 func (m *Machine) provenComplete(s *shard) bool {
 	unbroken := s.head.Lineage != 0 && (s.head.Lineage == m.lineage || m.cfg.Off.Lineage)
-	return unbroken && s.isSound() && !m.cfg.Off.Rebuild
+	return unbroken && s.isUsable() && !m.cfg.Off.Rebuild
 }
 
 // awaitsComparison reports whether the owner may not change the set until another replica has accepted its log.
@@ -52,5 +52,5 @@ func (m *Machine) comparisonAdvice(s *shard, p *peer) string {
 		return ""
 	}
 	return fmt.Sprintf("; node %[1]s has restarted and cannot prove that its log has the last writes: start node "+
-		"%[2]s or, if it is gone for good, run drover cluster forget %[2]s", m.cfg.Self.Node, m.roll.names[p.store])
+		"%[2]s or, if it is gone for good, run drover cluster forget %[2]s", m.cfg.Self.Node, m.rosters.names[p.store])
 }

@@ -66,12 +66,12 @@ func TestLoneReplicaRebuildsOnlyWithProof(t *testing.T) {
 
 func TestBlockedShardNamesANodeThatLeftBeforeTheRestart(t *testing.T) {
 	a, b, _, set := strictPair(t)
-	saved := a.m.roll.now
+	saved := a.m.rosters.latest
 	a.m = New(Config{Self: a.self, Store: a.store})
 	a.step(Loaded{Copies: []Kept{{Place: here, Head: *a.head}}, Holders: saved.Stores})
 	tell(2, set, a)
 	a.step(MapAdvanced{Members: []protocol.MemberRecord{memberOf(0)}})
 	a.wait(2 * time.Second)
 	assert.Contains(t, a.m.Blocked(here), "drover cluster forget b")
-	assert.Contains(t, a.m.roll.now.Stores, Holder{b.store, "b"}, "for the next restart")
+	assert.Contains(t, a.m.rosters.latest.Stores, Holder{b.store, "b"}, "for the next restart")
 }

@@ -10,184 +10,192 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Machine has the copies of one store. One goroutine at a time steps it.
+// Machine manages the replicas of one store. It is not safe for concurrent use.
 type Machine struct {
-	cfg   Config
-	at    sharding.Instant
-	awake sharding.Instant // silence counts from here: before, this process may have stood still
-	cmds  []Command
+	cfg       Config
+	now       sharding.Instant // the time of the latest Step; it never decreases
+	resumedAt sharding.Instant // when this process last resumed from a possible pause; see elapsed
+	cmds      []Command        // the commands of the current Step
 
 	shards  map[Place]*shard
-	all     []*shard                                 // in the order in which they came
-	watched []*shard                                 // those for which time matters
+	all     []*shard                                 // in order of creation, for deterministic iteration
+	watched []*shard                                 // those that the next tick reviews
 	batch   []*shard                                 // those with records that wait for a Flush
 	members map[sharding.Incarnation]sharding.Member // by store
 	// unhealthy has the stores of members that would delay commits.
 	unhealthy map[sharding.Incarnation]bool
-	draining  map[sharding.Incarnation]bool
-	suspects  []sharding.Member // that are unresponsive
-	roll      roll
+	draining  map[sharding.Incarnation]bool // the stores of members that are draining
+	suspects  []sharding.Member             // the members that are unresponsive
+	rosters   rosterTracker
 	flows     map[sharding.Incarnation]*flow // by store
-	allFlows  []*flow                        // in the order in which they came
+	allFlows  []*flow                        // in order of creation
 
-	loaded        bool
-	lineage       Lineage
-	turn          uint64    // see Term
-	writing       []writing // that the disk has not answered, in order
-	unsure        int64     // bytes of all owners' records that are not sure
-	tails         int64     // bytes of all shards' tails
-	confirmations []confirmation
+	loaded        bool           // the disk is available: Loaded has come, and no Lost since
+	lineage       Lineage        // the store's, from Loaded
+	turn          uint64         // the number of Lost events, which is the Turn of new terms
+	pending       []pendingWrite // one for each Write that the disk has not finished, in order
+	uncommitted   int64          // bytes of the uncommitted records of all owned shards
+	tailBytes     int64          // the sum of tail.bytes of all shards
+	confirmations []confirmation // the queue of confirm.go
 	health        health
 
 	joins   joins
-	filling []*shard // that receive a snapshot
+	filling []*shard // the shards that were given a slot to receive a snapshot; see isFilling
 }
 
-// shard is what this node knows of one shard.
+// shard returns the state of a shard, which it creates if necessary.
 type shard struct {
 	log
-	place   Place
-	copies  *protocol.Copies // of the map; nil: the shard has never had a second copy, and the map does not matter
-	epoch   sharding.Epoch   // of the map
-	home    sharding.Member  // its owner in that epoch
-	waits   bool             // it has no owner
-	owner   *owner           // nil: this node does not own it
-	copy    follower
-	watched bool
-	current bool // this process has seen that its copy is that of the set: see yield.go
-	queued  bool // in confirmations
-	batched bool // in batch
-	tail    tail
-	// handsOver is the epoch in which this node has asked that another one takes the shard.
-	handsOver sharding.Epoch
+	place Place
+	// replicas, epoch, mapOwner and ownerless come from the latest shard map. replicas is nil if the shard has never
+	// had a second replica, and the map is then ignored.
+	replicas  *protocol.Copies
+	epoch     sharding.Epoch
+	mapOwner  sharding.Member // the owner in that epoch
+	ownerless bool            // the shard waits for a store that can own it
+
+	owner    *owner   // nil unless this node owns the shard
+	follower follower // its state while another node does
+	watched  bool     // it is in Machine.watched
+	// confirmed is true once this process has seen the replica agree with the set, or has begun to rebuild it from the
+	// owner. See yield.go.
+	confirmed bool
+	queued    bool // it is in Machine.confirmations
+	batched   bool // it is in Machine.batch
+	tail      tail
+	// handoverEpoch is the epoch in which this node has asked the leader to give the shard to a successor.
+	handoverEpoch sharding.Epoch
 }
 
-// writing is what follows a Write once it is done.
-type writing struct {
-	shard      *shard // nil: it is the roster alone
-	owner      *owner // that has written up to end, and rows up to shown
-	end, shown Position
-	answer     Send // of a copy
+// pendingWrite describes what happens when a Write is done.
+type pendingWrite struct {
+	shard *shard // nil if only the roster is written
+
+	owner        *owner   // nil unless the write is from writeLog
+	end, applied Position // the owner's new durable and readable positions
+	reply        Send     // a follower's reply, if it has a Message
 }
 
-// New makes a machine. It writes nothing before Loaded.
+// New returns a machine, which writes nothing before Loaded.
 func New(cfg Config) *Machine {
 	cfg.AtOnce = cmp.Or(cfg.AtOnce, 4)
 	cfg.MaxLog = cmp.Or(cfg.MaxLog, 1<<30)
 	cfg.MaxTail = cmp.Or(cfg.MaxTail, 128<<20)
 	cfg.Patience = cmp.Or(cfg.Patience, time.Second)
 	return &Machine{
-		cfg:    cfg,
-		roll:   newRoll(),
-		shards: map[Place]*shard{},
-		flows:  map[sharding.Incarnation]*flow{},
-		joins:  joins{mute: map[sharding.Incarnation]sharding.Instant{}},
+		cfg:     cfg,
+		rosters: newRosterTracker(),
+		shards:  map[Place]*shard{},
+		flows:   map[sharding.Incarnation]*flow{},
+		joins:   joins{silentAt: map[sharding.Incarnation]sharding.Instant{}},
 	}
 }
 
-// repeatAfter is how long an answer may take before the question is sent again.
-func (m *Machine) repeatAfter() time.Duration { return m.cfg.Patience / 4 }
+// retryInterval returns how long to wait for a reply before a request is sent again.
+func (m *Machine) retryInterval() time.Duration { return m.cfg.Patience / 4 }
 
-// noticeAfter is how long a shard must be idle before its replicas get an Append only to learn what is committed.
-// On a busy shard, the next record tells them.
-func (m *Machine) noticeAfter() time.Duration { return min(m.cfg.Patience/10, 100*time.Millisecond) }
+// notifyDelay returns how long a shard must be idle before its followers get an Append only to learn what is
+// committed. On a busy shard, the next record tells them.
+func (m *Machine) notifyDelay() time.Duration { return min(m.cfg.Patience/10, 100*time.Millisecond) }
 
-// grace is how long things may take that hold up no record.
-func (m *Machine) grace() time.Duration { return 10 * m.cfg.Patience }
+// longTimeout returns the timeout of work that delays no commit.
+func (m *Machine) longTimeout() time.Duration { return 10 * m.cfg.Patience }
 
-// waited says that so much time has passed since an instant, while this process ran.
-func (m *Machine) waited(since sharding.Instant, d time.Duration) bool {
-	return m.at.Sub(max(since, m.awake)) >= d
+// elapsed reports whether d has passed since an instant. The wait restarts after a pause of this process, which must
+// not make its peers seem silent.
+func (m *Machine) elapsed(since sharding.Instant, d time.Duration) bool {
+	return m.now.Sub(max(since, m.resumedAt)) >= d
 }
 
-// Step takes one event and gives what is to be done. The next Step uses the slice again.
+// Step handles one event, and returns the commands to run. The next Step reuses the slice.
 func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
-	if at.Sub(m.at) > m.cfg.Patience/2 {
-		m.awake = at
+	if at.Sub(m.now) > m.cfg.Patience/2 {
+		m.resumedAt = at
 	}
 	clear(m.cmds)
-	m.at, m.cmds = max(m.at, at), m.cmds[:0]
+	m.now, m.cmds = max(m.now, at), m.cmds[:0]
 	if !keepsBatch(ev) {
 		m.flushBatch()
 	}
 	switch ev := ev.(type) {
 	case Appended:
-		m.appended(ev)
+		m.handleAppended(ev)
 	case Written:
-		m.written(ev.Count)
+		m.handleWritten(ev.Count)
 	case Received:
-		m.received(ev)
+		m.handleReceived(ev)
 	case Scanned:
-		m.scanned(ev)
+		m.handleScanned(ev)
 	case Polled:
-		m.polled(ev.Refuses)
+		m.handlePolled(ev.Refuses)
 	case Verified:
-		m.verified(ev)
+		m.handleVerified(ev)
 	case Opened:
-		m.opened(m.shard(ev.Place), ev.Epoch)
+		m.handleOpened(m.shard(ev.Place), ev.Epoch)
 	case MapChanged:
-		m.roll.follow(ev)
+		m.rosters.updateSets(ev)
 		for i := range ev.Records {
-			m.mapChanged(ev.Type, &ev.Records[i])
+			m.updateShard(ev.Type, &ev.Records[i])
 		}
 	case MapAdvanced:
 		if m.cfg.Off.Roster {
-			clear(m.roll.uses)
+			clear(m.rosters.uses)
 		}
-		if m.roll.advance(ev) {
+		changed := m.rosters.advance(ev)
+		if changed {
 			m.saveRoster()
 		}
-		m.membersChanged(ev.Members)
+		m.updateMembers(ev.Members)
 	case Ticked:
 		m.tick()
 	case Loaded:
 		m.lineage = ev.Lineage
-		m.roll.recall(ev.Holders)
-		m.load(ev.Copies)
+		m.rosters.restoreNames(ev.Holders)
+		m.loadReplicas(ev.Copies)
 	case Lost:
-		m.lose()
+		m.handleLost()
 	}
 	m.startJoins()
 	return m.cmds
 }
 
-// End gives the last position of a log that was opened under an epoch; false: it takes no records.
+// End returns the last position of a shard's log, and whether the log is open under epoch e.
 func (m *Machine) End(p Place, e sharding.Epoch) (Position, bool) {
-	if s := m.writes(p, e); s != nil {
+	if s := m.openShard(p, e); s != nil {
 		return s.end(), true
 	}
 	return 0, false
 }
 
-// UnsureBlocked gives the part of Unsure that belongs to blocked shards.
+// UnsureBlocked returns the part of UncommittedBytes that belongs to blocked shards.
 func (m *Machine) UnsureBlocked() (bytes int64) {
 	for _, p := range m.BlockedShards() {
 		if s := m.shards[p]; m.hasBegun(s) {
-			bytes += s.bytes(s.owner.sure, s.end())
+			bytes += s.bytes(s.owner.committed, s.end())
 		}
 	}
 	return bytes
 }
 
-// Unsure gives the bytes of all records that wait for a disk or a copy.
-func (m *Machine) Unsure() int64 { return m.unsure }
+// Unsure returns the size of the uncommitted records of all shards that this node owns.
+func (m *Machine) Unsure() int64 { return m.uncommitted }
 
-// Behind says that the rows of a shard may lack records that this store has, or are those of an earlier Life. Opened
-// corrects both.
+// Behind reports whether the rows of a shard may lack records that this store has, or belong to an earlier Life.
+// Opened corrects both.
 func (m *Machine) Behind(p Place) bool {
 	s := m.shards[p]
-	return s != nil && (s.end() > s.head.Applied.At || s.copy.writes > 0 ||
-		s.copies != nil && s.copies.Life != s.head.Life)
+	return s != nil && (s.end() > s.head.Applied.At || s.follower.writes > 0 ||
+		s.replicas != nil && s.replicas.Life != s.head.Life)
 }
 
 // LastChange returns the position of the last committed record that changes an entity and cannot be read from the rows
 // yet, or 0. A read of that entity need not wait for any later one.
 func (m *Machine) LastChange(p Place, e sharding.Epoch, entity string) Position {
-	s := m.writes(p, e)
+	s := m.openShard(p, e)
 	if s == nil {
 		return 0
 	}
-	for at := s.owner.sure; at > max(s.owner.shown, s.base.At); at-- {
+	for at := s.owner.committed; at > max(s.owner.applied, s.base.At); at-- {
 		rows := s.span(at-1, at)[0].Rows
 		if slices.ContainsFunc(rows, func(r Row) bool { return r.Entity == entity }) {
 			return at
@@ -196,12 +204,12 @@ func (m *Machine) LastChange(p Place, e sharding.Epoch, entity string) Position 
 	return 0
 }
 
-// Busy says that the machine needs ticks.
+// Busy reports whether the machine needs ticks.
 func (m *Machine) Busy() bool {
 	return len(m.watched)+len(m.confirmations)+len(m.batch) > 0 || m.needsDiagnosis()
 }
 
-func (m *Machine) do(c Command) { m.cmds = append(m.cmds, c) }
+func (m *Machine) emit(c Command) { m.cmds = append(m.cmds, c) }
 
 func (m *Machine) shard(p Place) *shard {
 	s := m.shards[p]
@@ -213,6 +221,7 @@ func (m *Machine) shard(p Place) *shard {
 	return s
 }
 
+// watch has the next tick review a shard.
 func (m *Machine) watch(s *shard) {
 	if !s.watched {
 		s.watched = true
@@ -222,7 +231,7 @@ func (m *Machine) watch(s *shard) {
 
 func (m *Machine) tick() {
 	m.diagnose()
-	m.confirm()
+	m.sendConfirmations()
 	m.recountFlows()
 	shards := m.watched
 	m.watched = nil
@@ -232,12 +241,16 @@ func (m *Machine) tick() {
 	}
 }
 
-// review does what is due for a shard, and has it watched if more will be.
+// review does the work that is due for a shard, and watches it if more will become due.
 func (m *Machine) review(s *shard) {
 	switch {
-	case s.copies == nil:
+	case s.replicas == nil:
 	case !m.loaded:
-		if s.owner != nil && m.reviewHealth(s) {
+		if s.owner == nil {
+			return
+		}
+		handsOver := m.reviewHealth(s)
+		if handsOver {
 			m.reviewSet(s)
 		}
 	case s.owner != nil:
@@ -245,44 +258,46 @@ func (m *Machine) review(s *shard) {
 		m.reviewHealth(s)
 		m.reviewPeers(s)
 		m.reviewJoin(s)
-		m.advance(s)
+		m.advanceCommit(s)
 		m.reviewSet(s)
 	default:
-		m.reviewCopy(s)
+		m.reviewFollower(s)
 	}
 }
 
-func (m *Machine) mapChanged(t sharding.TypeName, r *protocol.ShardRecord) {
-	p, mine := Place{t, r.Shard}, r.Owner == m.cfg.Self
-	if r.Copies == nil || m.shards[p] == nil && !mine && !m.belongs(r.Copies) {
+// updateShard applies a record of the shard map. It begins or ends this node's ownership.
+func (m *Machine) updateShard(t sharding.TypeName, r *protocol.ShardRecord) {
+	p, owns := Place{t, r.Shard}, r.Owner == m.cfg.Self
+	if r.Copies == nil || m.shards[p] == nil && !owns && !m.isAssigned(r.Copies) {
 		return
 	}
 	s := m.shard(p)
-	yielded := r.State == protocol.Fenced && (!r.Copies.Has(m.cfg.Store) || s.handsOver == r.Epoch)
-	mine, m.health.matters = mine && !yielded, m.health.matters || r.Copies.Min > 0
-	if len(r.Copies.Former) == 0 && s.copies != nil && len(s.copies.Former) > 0 {
+	yielded := r.State == protocol.Fenced && (!r.Copies.Has(m.cfg.Store) || s.handoverEpoch == r.Epoch)
+	owns, m.health.canHandOver = owns && !yielded, m.health.canHandOver || r.Copies.Min > 0
+	if len(r.Copies.Former) == 0 && s.replicas != nil && len(s.replicas.Former) > 0 {
 		s.tail.asked = false
 	}
-	s.copies, s.epoch, s.home, s.waits = r.Copies, r.Epoch, r.Owner, r.State == protocol.Waiting
-	if s.owner != nil && (!mine || s.owner.epoch != r.Epoch) {
+	s.replicas, s.epoch, s.mapOwner, s.ownerless = r.Copies, r.Epoch, r.Owner, r.State == protocol.Waiting
+	if s.owner != nil && (!owns || s.owner.epoch != r.Epoch) {
 		m.resign(s)
 	}
-	if mine && s.owner == nil && s.head.Term.Epoch <= r.Epoch {
+	if owns && s.owner == nil && s.head.Term.Epoch <= r.Epoch {
 		s.owner = &owner{epoch: r.Epoch}
 	}
 	if s.owner != nil {
-		m.followSet(s)
+		m.updatePeers(s)
 	}
-	s.copy.due = 0
+	s.follower.due = 0
 	m.review(s)
 }
 
-// belongs says that this store is in a set, or is to enter it.
-func (m *Machine) belongs(c *protocol.Copies) bool {
+// isAssigned reports whether this store is in a shard's set, or is its joiner.
+func (m *Machine) isAssigned(c *protocol.Copies) bool {
 	return c.Has(m.cfg.Store) || c.Joiner() == m.cfg.Store
 }
 
-func (m *Machine) membersChanged(all []protocol.MemberRecord) {
+// updateMembers applies the members of the map, and reviews all shards if a change may affect them.
+func (m *Machine) updateMembers(all []protocol.MemberRecord) {
 	members := make(map[sharding.Incarnation]sharding.Member, len(all))
 	unhealthy, draining := map[sharding.Incarnation]bool{}, map[sharding.Incarnation]bool{}
 	var suspects []sharding.Member
@@ -312,81 +327,83 @@ func (m *Machine) membersChanged(all []protocol.MemberRecord) {
 	}
 }
 
-func (m *Machine) received(ev Received) {
+// handleReceived dispatches a message. An owner accepts only the replies of its current term.
+func (m *Machine) handleReceived(ev Received) {
 	switch ev.Message.Kind {
 	case Append, Offer, Piece, Compare:
 		if m.loaded {
-			m.follow(m.shard(ev.Message.Place), ev)
+			m.handleOwnerMessage(m.shard(ev.Message.Place), ev)
 		}
 	case Probe:
-		m.probed(ev)
+		m.handleProbe(ev)
 	case Sync, Ready:
 		if s := m.shards[ev.Message.Place]; s != nil && s.owner != nil {
-			m.heardFrom(s, ev)
+			m.handleSyncOrReady(s, ev)
 		}
 	default:
 		if s := m.shards[ev.Message.Place]; s != nil && m.hasBegun(s) && s.head.Term == ev.Message.Term {
-			m.answered(s, ev.From, ev.Message)
+			m.handleReply(s, ev.From, ev.Message)
 		}
 	}
 }
 
-// write gives a write to the disk, with the head as it is now.
-func (m *Machine) write(s *shard, w *Write, then writing) {
+// write emits a Write with the shard's current head, and queues what is to follow it.
+func (m *Machine) write(s *shard, w *Write, then pendingWrite) {
 	w.Place, then.shard = s.place, s
-	m.roll.addTo(w)
-	if s.kept {
-		if s.copies != nil {
-			s.head.Number = max(s.head.Number, s.copies.Number)
+	m.rosters.addTo(w)
+	if s.hasHead {
+		if s.replicas != nil {
+			s.head.Number = max(s.head.Number, s.replicas.Number)
 		}
 		m.stampLineage(s)
 		w.Head = new(s.head)
 	}
 	if then.owner == nil {
-		s.copy.writes++
+		s.follower.writes++
 	}
 	m.beginWrite(then)
-	m.do(w)
+	m.emit(w)
 }
 
-func (m *Machine) beginWrite(then writing) {
-	if len(m.writing) == 0 {
-		m.health.progress = m.at
+func (m *Machine) beginWrite(then pendingWrite) {
+	if len(m.pending) == 0 {
+		m.health.progress = m.now
 	}
-	m.writing = append(m.writing, then)
+	m.pending = append(m.pending, then)
 }
 
-// written follows up writes that are done. Each shard advances once, and sends one acknowledgement.
-func (m *Machine) written(count int) {
+// handleWritten handles finished writes. It advances the owners' commits, and sends the replies that have waited for
+// the writes, so an Ack never precedes the write of its records. Of several Acks for one shard, only the last is sent.
+func (m *Machine) handleWritten(count int) {
 	m.noteStall()
-	done := m.writing[:count]
-	m.writing, m.health.progress = m.writing[count:], m.at
+	done := m.pending[:count]
+	m.pending, m.health.progress = m.pending[count:], m.now
 	for _, w := range done {
 		switch {
 		case w.shard == nil:
-			m.roll.writes--
+			m.rosters.writes--
 		case w.owner != nil:
-			w.owner.durable, w.owner.readable = w.end, w.shown
+			w.owner.durable, w.owner.readable = w.end, w.applied
 		default:
-			w.shard.copy.writes--
-			w.shard.copy.answer = w.answer.Message
+			w.shard.follower.writes--
+			w.shard.follower.lastReply = w.reply.Message
 		}
 	}
 	for _, w := range done {
-		switch answer := w.answer.Message; {
+		switch reply := w.reply.Message; {
 		case w.owner != nil && w.owner == w.shard.owner:
-			m.advance(w.shard)
-		case answer != nil && (answer.Kind != Ack || answer == w.shard.copy.answer):
-			m.do(w.answer)
+			m.advanceCommit(w.shard)
+		case reply != nil && (reply.Kind != Ack || reply == w.shard.follower.lastReply):
+			m.emit(w.reply)
 		}
 	}
 	clear(done)
 }
 
-func (m *Machine) load(copies []Kept) {
+func (m *Machine) loadReplicas(replicas []Kept) {
 	m.loaded = true
 	m.saveRoster()
-	for _, k := range copies {
+	for _, k := range replicas {
 		m.shard(k.Place).log = logOf(k.Head, k.Log)
 	}
 	for _, s := range m.all {
@@ -394,24 +411,26 @@ func (m *Machine) load(copies []Kept) {
 	}
 }
 
-// lose forgets all that the disk was believed to have. Owners remember whom they have to count.
-func (m *Machine) lose() {
+// handleLost ends all open logs, and forgets what the disk was believed to have. Owners keep their peers, since they
+// must go on counting them.
+func (m *Machine) handleLost() {
 	m.discardBatch()
 	for _, s := range m.all {
 		if m.hasBegun(s) {
-			m.do(Ended{Place: s.place, Lost: true})
+			m.emit(Ended{Place: s.place, Lost: true})
 			s.owner.begun = false
 			m.restartJoin(s)
 		}
-		if s.copies != nil && s.copies.Min > 0 { // the disk may come back with a damaged log, as after a crash
-			if s.current = false; s.owner != nil {
-				s.owner.compared = len(s.copies.Set) == 1
+		if s.replicas != nil && s.replicas.Min > 0 { // the disk may return with a damaged log, as after a crash
+			s.confirmed = false
+			if s.owner != nil {
+				s.owner.compared = len(s.replicas.Set) == 1
 			}
 		}
-		s.log, s.copy, s.tail = log{}, follower{offered: s.copy.offered}, tail{}
+		s.log, s.follower, s.tail = log{}, follower{offered: s.follower.offered}, tail{}
 	}
-	m.loaded, m.writing, m.unsure, m.tails = false, nil, 0, 0
-	m.health.failed = [2]sharding.Instant{m.at, m.health.failed[0]}
-	m.roll.unsaved, m.roll.stale, m.roll.writes = m.roll.now.Revision > 0, true, 0
+	m.loaded, m.pending, m.uncommitted, m.tailBytes = false, nil, 0, 0
+	m.health.failedAt = [2]sharding.Instant{m.now, m.health.failedAt[0]}
+	m.rosters.unsaved, m.rosters.stale, m.rosters.writes = m.rosters.latest.Revision > 0, true, 0
 	m.turn++
 }

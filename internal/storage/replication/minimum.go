@@ -10,45 +10,45 @@ import (
 // records in case the owner's disk is lost next. The owner reports it to the leader, which names a replacement, and one
 // entry swaps the two. A replica that has lost data leaves regardless.
 
-func (m *Machine) belowMin(s *shard) bool { return s.copies.BelowMin() && !m.cfg.Off.Minimum }
+func (m *Machine) belowMin(s *shard) bool { return s.replicas.BelowMin() && !m.cfg.Off.Minimum }
 
-// mustCompare says that the owner knows its log only from its disk, where damage at the end looks like a torn write.
-// The other replicas may be the only ones with some acknowledged records, unless lineage.go proves otherwise.
+// mustCompare reports whether the owner knows its log only from its disk, where damage at the end looks like a torn
+// write. The followers may then be the only ones with some acknowledged records, unless lineage.go proves otherwise.
 func (m *Machine) mustCompare(s *shard) bool {
-	return s.copies.Min > 1 && len(s.copies.Set) > 1 && !s.current && !s.owner.compared && !m.cfg.Off.Compare
+	return s.replicas.Min > 1 && len(s.replicas.Set) > 1 && !s.confirmed && !s.owner.compared && !m.cfg.Off.Compare
 }
 
-// recovered takes back a retained replica that has answered, or that owes nothing.
-func (m *Machine) recovered(s *shard, p *peer) {
+// reinstate clears the failure of a retained follower that has answered, or that lacks no record.
+func (m *Machine) reinstate(s *shard, p *peer) {
 	if p.retained && !p.lost {
-		p.failed, p.retained = "", false
+		p.failure, p.retained = "", false
 		m.watch(s)
 	}
 }
 
-// Blocked says why a shard that this node owns cannot commit, or is empty. A set that is only briefly below its
-// minimum, as that of a new shard is, does not count.
+// Blocked returns why a shard that this node owns cannot commit, or "". It ignores a set that is only briefly below
+// its minimum, as that of a new shard is.
 func (m *Machine) Blocked(p Place) string {
 	s := m.shards[p]
-	if s == nil || s.owner == nil || s.copies == nil || s.copies.Min <= 1 {
+	if s == nil || s.owner == nil || s.replicas == nil || s.replicas.Min <= 1 {
 		return ""
 	}
-	o, c := s.owner, s.copies
+	o, c := s.owner, s.replicas
 	if i := slices.IndexFunc(o.peers, func(p *peer) bool { return p.retained }); i >= 0 {
 		return fmt.Sprintf("%s needs its replica on node %s for min_replicas = %d, and %s", p,
-			m.roll.names[o.peers[i].store], c.Min, o.peers[i].failed) + m.comparisonAdvice(s, o.peers[i])
+			m.rosters.names[o.peers[i].store], c.Min, o.peers[i].failure) + m.comparisonAdvice(s, o.peers[i])
 	}
 	wait := 3 * m.cfg.Patience
 	if o.join != nil {
-		wait = m.grace()
+		wait = m.longTimeout()
 	}
-	if o.short != 0 && m.at.Sub(o.short) >= wait {
+	if o.belowMinSince != 0 && m.now.Sub(o.belowMinSince) >= wait {
 		return fmt.Sprintf("%s has %d of the %d in-sync replicas that min_replicas needs", p, len(c.Set), c.Min)
 	}
 	return ""
 }
 
-// BlockedShards lists the shards for which Blocked has a reason.
+// BlockedShards returns the shards for which Blocked has a reason.
 func (m *Machine) BlockedShards() (places []Place) {
 	for _, s := range m.watched {
 		if m.Blocked(s.place) != "" {

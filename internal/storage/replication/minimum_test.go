@@ -49,7 +49,7 @@ func TestStalledReplicaBlocksWritesUntilItAnswers(t *testing.T) {
 
 	settle(a, b)
 	assert.Empty(t, a.m.Blocked(here))
-	assert.Equal(t, a.end(), a.sure)
+	assert.Equal(t, a.end(), a.committed)
 }
 
 func TestOwnerYieldsIfItsReopenedDiskLacksACommittedRecord(t *testing.T) {
@@ -58,7 +58,7 @@ func TestOwnerYieldsIfItsReopenedDiskLacksACommittedRecord(t *testing.T) {
 	before := *a.head
 	a.set("x", "2")
 	talk(a, b)
-	require.Equal(t, a.end(), a.sure)
+	require.Equal(t, a.end(), a.committed)
 
 	a.head, a.rows["x"] = &before, "1"
 	a.step(Lost{})
@@ -111,7 +111,7 @@ func TestDelayedRefusalDoesNotEvictARebuiltReplica(t *testing.T) {
 	refuse := func(number uint64) {
 		a.asked = nil
 		a.step(Received{From: c.self, Message: &Message{
-			Kind: Refused, Place: here, Term: a.head.Term, Why: corrupt, Lost: true, Number: number,
+			Kind: Refused, Place: here, Term: a.head.Term, Why: reasonCorrupt, Lost: true, Number: number,
 		}})
 	}
 	refuse(10)
@@ -129,16 +129,16 @@ func TestRepeatedOfferIsRefusedAfterADiskFailure(t *testing.T) {
 		Kind: Offer, Place: here, Term: a.head.Term, Try: 9, Task: 12, Resume: true,
 		Mark: c.m.shards[here].mark(c.end()),
 	}}
-	answer := func() Kind {
+	reply := func() Kind {
 		c.out = nil
 		c.step(offer)
 		return c.out[len(c.out)-1].Message.Kind
 	}
-	require.Equal(t, Filled, answer())
-	require.Equal(t, Filled, answer())
+	require.Equal(t, Filled, reply())
+	require.Equal(t, Filled, reply())
 	c.step(Lost{})
 	c.load()
-	assert.Equal(t, Refused, answer())
+	assert.Equal(t, Refused, reply())
 }
 
 func TestSalvagePrefersNeitherALaggingNorACorruptReplica(t *testing.T) {

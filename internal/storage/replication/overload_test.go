@@ -85,7 +85,7 @@ func TestBurstEvictsNoStandby(t *testing.T) {
 			l, rows := link{from: a, to: b}, []Row{{Entity: "x", Value: make([]byte, c.size)}}
 			for range 2 * time.Second / step {
 				for _, p := range places {
-					if s := a.m.shards[p]; s.owner.sure == s.end() {
+					if s := a.m.shards[p]; s.owner.committed == s.end() {
 						for range burst / c.shards / c.size {
 							a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
 						}
@@ -97,7 +97,7 @@ func TestBurstEvictsNoStandby(t *testing.T) {
 			}
 			require.Zero(t, len(a.asked), "requests to evict")
 			for _, p := range places {
-				require.Greater(t, a.m.shards[p].owner.sure, Position(1), p)
+				require.Greater(t, a.m.shards[p].owner.committed, Position(1), p)
 			}
 		})
 	}
@@ -109,7 +109,7 @@ func TestCommonStallEvictsNoStandby(t *testing.T) {
 	const stall = 1200 * time.Millisecond
 	resume := func(s *site) {
 		s.hangs = false
-		s.step(Written{len(s.m.writing)})
+		s.step(Written{len(s.m.pending)})
 	}
 	for _, together := range []bool{true, false} {
 		t.Run(fmt.Sprint("together ", together), func(t *testing.T) {
@@ -127,7 +127,7 @@ func TestCommonStallEvictsNoStandby(t *testing.T) {
 			resume(b)
 			talk(a, b)
 			require.Zero(t, len(a.asked), "requests to evict")
-			require.Equal(t, a.end(), a.sure)
+			require.Equal(t, a.end(), a.committed)
 
 			a.wait(11 * time.Second)
 			talk(a, b)
@@ -149,7 +149,7 @@ func TestBurstEvictsSilentStandby(t *testing.T) {
 	require.Equal(t, len(places), len(a.asked))
 }
 
-// The connection is slow, or pauses for less than the patience. The time that a shard waits behind others does not
+// The connection is slow, or pauses for less than the timeout. The time that a shard waits behind others does not
 // count as silence, even after the pause has made it resend.
 func TestPauseInBurstEvictsNoStandby(t *testing.T) {
 	const burst, step = 56 << 20, 25 * time.Millisecond
@@ -189,7 +189,7 @@ func TestBurstEvictsOnlyTheSilentReplica(t *testing.T) {
 	for passed := step; len(a.asked) == 0; passed += step {
 		require.Less(t, passed, 2*time.Second)
 		for _, p := range places {
-			if s := a.m.shards[p]; s.owner.sure == s.end() {
+			if s := a.m.shards[p]; s.owner.committed == s.end() {
 				a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
 			}
 		}
@@ -254,6 +254,6 @@ func TestSilentReplicasThatHoldTheWindowEvictNoOthers(t *testing.T) {
 			require.Less(t, int(asked.Shard), silent)
 		}
 		last := a.m.shards[places[39]]
-		require.Equal(t, last.end(), last.owner.sure)
+		require.Equal(t, last.end(), last.owner.committed)
 	}
 }

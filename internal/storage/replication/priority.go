@@ -20,7 +20,7 @@ type priority uint8
 
 const (
 	routine     priority = iota // a move, or a replica of a shard that has at least two
-	draining                    // it replaces a replica on a node that drains, and that may have little time
+	draining                    // it replaces a replica on a draining node, which may stop soon
 	lastReplica                 // the shard is to have a standby, and has only the owner's replica
 	blocking                    // the shard's writes are blocked until the join is over
 	priorities
@@ -46,31 +46,31 @@ func (m *Machine) joinPriority(j *join) priority {
 	if j.isOver() {
 		return routine
 	}
-	if s.copies.BelowMin() || slices.ContainsFunc(s.owner.peers, func(p *peer) bool { return p.retained }) {
+	if s.replicas.BelowMin() || slices.ContainsFunc(s.owner.peers, func(p *peer) bool { return p.retained }) {
 		return blocking
 	}
-	return m.priorityOf(s.copies)
+	return m.priorityOf(s.replicas)
 }
 
 // fillPriority returns the priority at the receiver.
 func (m *Machine) fillPriority(s *shard) priority {
-	if s.copy.blocking {
+	if s.follower.blocking {
 		return blocking
 	}
-	return m.priorityOf(s.copies)
+	return m.priorityOf(s.replicas)
 }
 
-func (m *Machine) yieldInterval() time.Duration { return m.grace() / 4 }
+func (m *Machine) yieldInterval() time.Duration { return m.longTimeout() / 4 }
 
 // isFilling reports whether a shard has a slot at the receiver. A snapshot loses it once it is silent, its task has
 // ended, or its sender no longer owns the shard.
 func (m *Machine) isFilling(s *shard) bool {
-	return s.copy.fills && s.copies.Joiner() == m.cfg.Store && s.copy.offered.term.Epoch >= s.epoch &&
-		s.copy.task == s.copies.Task && !m.waited(s.copy.heard, m.grace())
+	return s.follower.filling && s.replicas.Joiner() == m.cfg.Store && s.follower.offered.term.Epoch >= s.epoch &&
+		s.follower.task == s.replicas.Task && !m.elapsed(s.follower.heardAt, m.longTimeout())
 }
 
-// fillsFrom counts the incoming snapshots with at least a priority.
-func (m *Machine) fillsFrom(least priority) (count int) {
+// countIncoming returns the number of incoming snapshots with at least the given priority.
+func (m *Machine) countIncoming(least priority) (count int) {
 	for _, s := range m.filling {
 		if m.isFilling(s) && m.fillPriority(s) >= least {
 			count++
@@ -83,38 +83,40 @@ func (m *Machine) fillsFrom(least priority) (count int) {
 func (m *Machine) scanYields(j *join) bool {
 	own := m.joinPriority(j)
 	outranks := func(o *join) bool { return o.stage == Filling && m.joinPriority(o) > own }
-	return m.at < j.scannedAt.Add(m.yieldInterval()) && slices.ContainsFunc(m.joins.large.running, outranks)
+	return m.now < j.scannedAt.Add(m.yieldInterval()) && slices.ContainsFunc(m.joins.large.running, outranks)
 }
 
 // ackYields reports whether the receiver has to wait before it acknowledges a shard's pieces.
 func (m *Machine) ackYields(s *shard) bool {
-	return s.copy.fills && m.at < s.copy.ackedAt.Add(m.yieldInterval()) && m.fillsFrom(m.fillPriority(s)+1) > 0
+	return s.follower.filling && m.now < s.follower.ackedAt.Add(m.yieldInterval()) &&
+		m.countIncoming(m.fillPriority(s)+1) > 0
 }
 
 // delayedAck is the acknowledgement of pieces that ackYields has held back.
 type delayedAck struct {
 	ack     Send             // it has no Message if none is held back
-	ackedAt sharding.Instant // of the last one that was not
+	ackedAt sharding.Instant // when the latest one was released
 }
 
 // ackPieces returns what is to follow a write: the acknowledgement that is due, or nothing.
-func (m *Machine) ackPieces(s *shard) writing {
-	c := &s.copy
+func (m *Machine) ackPieces(s *shard) pendingWrite {
+	c := &s.follower
 	if m.ackYields(s) {
 		m.watch(s)
-		return writing{}
+		return pendingWrite{}
 	}
-	then := writing{answer: c.ack}
-	c.delayedAck = delayedAck{ackedAt: m.at}
+	then := pendingWrite{reply: c.ack}
+	c.delayedAck = delayedAck{ackedAt: m.now}
 	return then
 }
 
 // reviewAck sends a delayed acknowledgement once it is due.
 func (m *Machine) reviewAck(s *shard) {
-	if s.copy.ack.Message == nil || !s.copy.fills {
+	if s.follower.ack.Message == nil || !s.follower.filling {
 		return
 	}
-	if then := m.ackPieces(s); then.answer.Message != nil {
+	then := m.ackPieces(s)
+	if then.reply.Message != nil {
 		m.write(s, &Write{Lazy: true}, then) // it follows the writes of the pieces
 	}
 }

@@ -5,28 +5,29 @@ import (
 	"time"
 )
 
-// Progress says how far the copy that joins a shard has come.
+// Progress describes how far a joiner has come.
 type Progress struct {
 	Place Place
 	Stage Stage
-	Bytes int64  // of the snapshot, sent so far
-	Next  []byte // where the snapshot goes on
-	// Backlog is the bytes of records that the copy lacks.
+	Bytes int64  // the size of the pieces sent so far
+	Next  []byte // where the snapshot continues
+	// Backlog is the size of the records that the joiner lacks.
 	Backlog int64
-	// Rate is the bytes a second that the copy has got in this stage, and Writes those that were appended meanwhile.
+	// Rate is the bytes per second that the joiner has received in this stage, and Writes is the bytes per second that
+	// were appended meanwhile.
 	Rate, Writes float64
 }
 
-// Joins lists the joins that have their turn.
+// Joins returns the progress of the running joins.
 func (m *Machine) Joins() (out []Progress) {
 	for _, j := range slices.Concat(m.joins.large.running, m.joins.small.running) {
 		s := j.shard
 		p := Progress{Place: s.place, Stage: j.stage, Bytes: j.bytes, Next: j.next, Backlog: s.bytes(j.acked, s.end())}
-		written, got := s.upTo(s.end())-j.from, j.bytes
+		written, got := s.offset(s.end())-j.stageOffset, j.bytes
 		if j.stage >= Catching {
 			got = j.backlog + written - p.Backlog
 		}
-		if took := m.at.Sub(j.began).Seconds(); took > 0 && j.stage >= Filling {
+		if took := m.now.Sub(j.stageBegan).Seconds(); took > 0 && j.stage >= Filling {
 			p.Rate, p.Writes = float64(got)/took, float64(written)/took
 		}
 		out = append(out, p)
@@ -34,8 +35,8 @@ func (m *Machine) Joins() (out []Progress) {
 	return out
 }
 
-// Left estimates how long the join takes if the snapshot lacks so many bytes: first those, and then the backlog,
-// which writes add to all the time. It gives false while the copy gets no more than is written.
+// Left estimates the remaining time of a join whose snapshot has that many bytes left. The backlog follows the
+// snapshot, and grows with each write. Left returns false if the joiner receives no more than is written.
 func (p Progress) Left(snapshot int64) (time.Duration, bool) {
 	if p.Rate <= p.Writes {
 		return 0, false

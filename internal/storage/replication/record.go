@@ -9,19 +9,19 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Place names a shard of a type.
+// Place identifies a shard of a type.
 type Place struct {
 	Type  sharding.TypeName `cbor:"0,keyasint"`
 	Shard sharding.ShardID  `cbor:"1,keyasint"`
 }
 
-// String gives the place as users know it.
+// String returns the place as messages to users name it.
 func (p Place) String() string { return fmt.Sprintf("shard %d of %s", p.Shard, p.Type) }
 
-// Position is that of a record in its shard's log. The first has 1.
+// Position is the index of a record in its shard's log. The first record has position 1.
 type Position uint64
 
-// Row is a value under a key of an entity. A nil value takes the row away. The entity "", which is no legal id, has
+// Row is a value under a key of an entity. A nil value deletes the row. The entity "", which is not a valid ID, has
 // the rows of the shard itself.
 type Row struct {
 	Entity string `cbor:"0,keyasint"`
@@ -29,35 +29,35 @@ type Row struct {
 	Value  []byte `cbor:"2,keyasint"`
 }
 
-// Term is one spell of writing by one owner. An owner whose disk has lost records begins a new turn within its epoch,
-// since it will use their positions again.
+// Term is a period in which one owner appends to the log. An owner whose disk has failed may have lost records, and
+// would reuse their positions. So it begins a new term within its epoch, with a higher Turn.
 type Term struct {
 	Epoch sharding.Epoch `cbor:"0,keyasint"`
 	Turn  uint64         `cbor:"1,keyasint,omitempty"`
 }
 
-// Less says that t came before o.
+// Less reports whether t precedes o.
 func (t Term) Less(o Term) bool { return t.Epoch < o.Epoch || t.Epoch == o.Epoch && t.Turn < o.Turn }
 
-// Mark names a record, and by its hash all records before it.
+// Mark identifies a record and, by its hash, all records before it.
 type Mark struct {
 	At   Position `cbor:"0,keyasint"`
 	Hash uint64   `cbor:"1,keyasint"`
 }
 
-// Record is what one message has changed. The first record of a term has no rows.
+// Record has the changes of one write, which are atomic. The first record of a term has no rows.
 type Record struct {
 	Mark Mark  `cbor:"0,keyasint"`
 	Term Term  `cbor:"1,keyasint"`
 	Rows []Row `cbor:"2,keyasint,omitempty"`
 
-	upTo int64 // bytes of the log in memory, this record included
+	offset int64 // see log.offset; it is neither stored nor sent
 }
 
-// HasRows says that the record changes something.
+// HasRows reports whether the record changes anything.
 func (r Record) HasRows() bool { return len(r.Rows) > 0 }
 
-// next gives the mark of the record that follows m.
+// next returns the mark of the record that follows m.
 func (m Mark) next(t Term, rows []Row) Mark {
 	return Mark{At: m.At + 1, Hash: sum(m.Hash, uint64(t.Epoch), t.Turn, rows)}
 }
@@ -86,7 +86,7 @@ func appendNumbers(buf []byte, a, b, c uint64) []byte {
 
 var littleEndian = binary.LittleEndian
 
-// Size gives the bytes of rows, ids and keys included.
+// Size returns the bytes of rows, including their IDs and keys.
 func Size(rows []Row) (bytes int64) {
 	for _, r := range rows {
 		bytes += int64(len(r.Entity) + len(r.Key) + len(r.Value))

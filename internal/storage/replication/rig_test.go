@@ -16,20 +16,20 @@ var here = Place{Type: "cart", Shard: 1}
 
 // site is a machine with a disk for one shard. What it sends waits until the test delivers it.
 type site struct {
-	t      *testing.T
-	self   sharding.Member
-	store  sharding.Incarnation
-	m      *Machine
-	now    sharding.Instant
-	rows   map[string]string
-	head   *Head
-	log    map[Position]Record
-	hangs  bool // the disk does nothing
-	out    []Send
-	scans  []Scan
-	asked  []protocol.SetChange
-	strays []protocol.Stray
-	sure   Position
+	t         *testing.T
+	self      sharding.Member
+	store     sharding.Incarnation
+	m         *Machine
+	now       sharding.Instant
+	rows      map[string]string
+	head      *Head
+	log       map[Position]Record
+	hangs     bool // the disk does nothing
+	out       []Send
+	scans     []Scan
+	asked     []protocol.SetChange
+	strays    []protocol.Stray
+	committed Position
 
 	lineage Lineage
 }
@@ -85,7 +85,7 @@ func (s *site) step(ev Event) {
 		case Scan:
 			s.scans = append(s.scans, c)
 		case Advanced:
-			s.sure = c.Sure
+			s.committed = c.Sure
 		case ToCoordinator:
 			if r, is := c.Message.(*protocol.ChangeSets); is {
 				s.asked = append(s.asked, r.Changes...)
@@ -154,8 +154,8 @@ func (s *site) scan() {
 	s.step(ev)
 }
 
-// to delivers what waits for another site, and says whether there was anything.
-func (s *site) to(o *site) (some bool) {
+// to delivers what waits for another site, and reports whether there was anything.
+func (s *site) to(o *site) (found bool) {
 	waiting := s.out
 	s.out = nil
 	for _, c := range waiting {
@@ -163,10 +163,10 @@ func (s *site) to(o *site) (some bool) {
 			s.out = append(s.out, c)
 			continue
 		}
-		some = true
+		found = true
 		o.step(Received{From: s.self, Message: must(Decode[Message](Encode(c.Message)))})
 	}
-	return some
+	return found
 }
 
 func talk(a, b *site) {

@@ -10,18 +10,17 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Only the replicated log knows which copy of a shard is complete. A standby that was given up while it was away looks
-// as good as any. So each store keeps what the newest map has told it about the others, for the day when the log is
-// lost: its roster.
+// Only the Raft log knows which replicas of a shard are in sync. A standby that was removed while it was down looks as
+// good as any other. So each store keeps a roster, in case the Raft log is lost: the stores that its newest map names.
 //
 // An owner offers no snapshot before its roster is durable. So state never goes to a store that the roster of its
-// source lacks, and whoever has all stores of the newest roster has all that was acknowledged. salvage.go judges that.
+// source lacks, and the stores of the newest roster together have every acknowledged write. salvage.go relies on that.
 
-// Roster names the stores that may have state at one revision of the map. Nobody changes one that is handed out.
+// Roster lists the stores that may have state at one revision of the map. It is immutable once it is in a Write.
 type Roster struct {
 	Cluster  sharding.Incarnation `cbor:"0,keyasint"`
 	Revision uint64               `cbor:"1,keyasint"`
-	// Shards has the number of shards of each type that the roster speaks for.
+	// Shards has the number of shards of each type that the roster covers.
 	Shards map[sharding.TypeName]uint32 `cbor:"2,keyasint"`
 	// Stores are those of all members and all sets, and those that shards wait for. They are sorted by ID.
 	Stores []Holder `cbor:"3,keyasint"`
@@ -29,49 +28,50 @@ type Roster struct {
 	Dropped map[sharding.TypeName]uint64 `cbor:"4,keyasint,omitempty"`
 	// Initial has the number of shards that each doubled type was created with.
 	Initial map[sharding.TypeName]uint32 `cbor:"5,keyasint,omitempty"`
-	// KeySeparators has that of each type which has one.
+	// KeySeparators has the key separator of each type that has one.
 	KeySeparators map[sharding.TypeName]string `cbor:"6,keyasint,omitempty"`
 }
 
-// Holder is a store, and the node that had it last. The node is empty if the roster's store has never met it.
+// Holder is a store, and the last node that had it. Node is empty if the roster's store has never learned it.
 type Holder struct {
 	Store sharding.Incarnation `cbor:"0,keyasint"`
 	Node  sharding.NodeID      `cbor:"1,keyasint,omitempty"`
 }
 
-// roll follows the map to make rosters.
-type roll struct {
-	now     Roster
-	unsaved bool // the disk has not been given now
-	stale   bool // nor its stores, types and drops
-	skipped int  // revisions that were written without the roster since it was
-	writes  int  // of rosters with other stores, that the disk has not answered
+// rosterTracker derives rosters from the shard map.
+type rosterTracker struct {
+	latest  Roster // the roster of the newest map
+	unsaved bool   // latest has not been given to the disk
+	stale   bool   // the disk lacks more of it than its revision
+	skipped int    // how many revisions were written alone since the last full roster
+	writes  int    // the pending writes from saveRoster; offers wait for them
 
 	sets  map[sharding.TypeName][][]sharding.Incarnation // by shard
-	uses  map[sharding.Incarnation]int                   // in sets
+	uses  map[sharding.Incarnation]int                   // how many of those sets have each store
 	names map[sharding.Incarnation]sharding.NodeID
 
 	initial    map[sharding.TypeName]uint32 // nil until a type is doubled
 	separators map[sharding.TypeName]string // nil until a type has one
 }
 
-func newRoll() roll {
-	return roll{
+func newRosterTracker() rosterTracker {
+	return rosterTracker{
 		sets:  map[sharding.TypeName][][]sharding.Incarnation{},
 		uses:  map[sharding.Incarnation]int{},
 		names: map[sharding.Incarnation]sharding.NodeID{},
 	}
 }
 
-// recall takes the names that an earlier process has saved.
-func (r *roll) recall(holders []Holder) {
+// restoreNames adds the node names that an earlier process has saved.
+func (r *rosterTracker) restoreNames(holders []Holder) {
 	for _, h := range holders {
 		r.names[h.Store] = cmp.Or(r.names[h.Store], h.Node)
 	}
 }
 
-// follow counts the stores that shards rest on. A shard that has an owner and no copies rests on that of a member.
-func (r *roll) follow(ev MapChanged) {
+// updateSets records the stores that have each shard's state. An owned shard that was never replicated needs no entry,
+// because its store is that of a member.
+func (r *rosterTracker) updateSets(ev MapChanged) {
 	if ev.Initial > 0 {
 		if r.initial == nil {
 			r.initial = map[sharding.TypeName]uint32{}
@@ -92,7 +92,8 @@ func (r *roll) follow(ev MapChanged) {
 	for i := range ev.Records {
 		rec := &ev.Records[i]
 		for _, store := range sets[rec.Shard] {
-			if r.uses[store]--; r.uses[store] == 0 {
+			r.uses[store]--
+			if r.uses[store] == 0 {
 				delete(r.uses, store)
 			}
 		}
@@ -103,7 +104,7 @@ func (r *roll) follow(ev MapChanged) {
 	}
 }
 
-func (r *roll) setOf(rec *protocol.ShardRecord) (set []sharding.Incarnation) {
+func (r *rosterTracker) setOf(rec *protocol.ShardRecord) (set []sharding.Incarnation) {
 	if !rec.Awaits.IsZero() {
 		r.names[rec.Awaits], set = rec.Source.Node, []sharding.Incarnation{rec.Awaits}
 	}
@@ -113,14 +114,15 @@ func (r *roll) setOf(rec *protocol.ShardRecord) (set []sharding.Incarnation) {
 	return set
 }
 
-// advance makes the roster of a revision, and says whether more than its revision is new.
-func (r *roll) advance(ev MapAdvanced) (differs bool) {
+// advance builds the roster of a revision, and reports whether its stores, shard counts or drops have changed.
+func (r *rosterTracker) advance(ev MapAdvanced) (differs bool) {
 	next := Roster{Cluster: ev.Cluster, Revision: ev.Revision, Shards: map[sharding.TypeName]uint32{}}
 	for name, sets := range r.sets { // unordered: into a map
 		next.Shards[name] = uint32(len(sets))
 	}
 	next.KeySeparators = maps.Clone(r.separators)
-	if next.Initial = maps.Clone(r.initial); len(ev.Drops) > 0 {
+	next.Initial = maps.Clone(r.initial)
+	if len(ev.Drops) > 0 {
 		next.Dropped = map[sharding.TypeName]uint64{}
 	}
 	for _, d := range ev.Drops {
@@ -137,13 +139,13 @@ func (r *roll) advance(ev MapAdvanced) (differs bool) {
 	}
 	next.Stores = distinct(next.Stores)
 
-	differs = !slices.Equal(next.Stores, r.now.Stores) || !maps.Equal(next.Shards, r.now.Shards) ||
-		!maps.Equal(next.Dropped, r.now.Dropped)
-	r.now, r.unsaved, r.stale = next, true, r.stale || differs
+	differs = !slices.Equal(next.Stores, r.latest.Stores) || !maps.Equal(next.Shards, r.latest.Shards) ||
+		!maps.Equal(next.Dropped, r.latest.Dropped)
+	r.latest, r.unsaved, r.stale = next, true, r.stale || differs
 	return differs
 }
 
-// distinct sorts holders, and leaves one of each store: one with a name, if there is any.
+// distinct sorts holders, and keeps one for each store. It prefers one with a node name.
 func distinct(all []Holder) []Holder {
 	slices.SortFunc(all, func(a, b Holder) int {
 		return cmp.Or(bytes.Compare(a.Store[:], b.Store[:]), cmp.Compare(b.Node, a.Node))
@@ -152,20 +154,20 @@ func distinct(all []Holder) []Holder {
 }
 
 // A roster of more than largeRoster stores is not written again for a new revision alone, up to maxSkipped times in a
-// row. That bound replaces one that a damaged block has taken with it.
+// row. The bound ensures that a roster lost in a damaged block is replaced.
 const (
 	largeRoster = 64
 	maxSkipped  = 63
 )
 
-// addTo adds to a write what the disk lacks. A new revision alone rides on the next write.
-func (r *roll) addTo(w *Write) *Write {
+// addTo adds to a write what the disk lacks of the roster. A new revision alone waits for the next write.
+func (r *rosterTracker) addTo(w *Write) *Write {
 	switch {
 	case !r.unsaved:
-	case r.stale || len(r.now.Stores) <= largeRoster || r.skipped == maxSkipped:
-		w.Roster, r.skipped = new(r.now), 0
+	case r.stale || len(r.latest.Stores) <= largeRoster || r.skipped == maxSkipped:
+		w.Roster, r.skipped = new(r.latest), 0
 	default:
-		w.Revision = r.now.Revision
+		w.Revision = r.latest.Revision
 		r.skipped++
 	}
 	r.unsaved, r.stale = false, false
@@ -173,9 +175,9 @@ func (r *roll) addTo(w *Write) *Write {
 }
 
 func (m *Machine) saveRoster() {
-	if m.loaded && m.roll.unsaved {
-		m.roll.writes++
-		m.beginWrite(writing{})
-		m.do(m.roll.addTo(&Write{}))
+	if m.loaded && m.rosters.unsaved {
+		m.rosters.writes++
+		m.beginWrite(pendingWrite{})
+		m.emit(m.rosters.addTo(&Write{}))
 	}
 }

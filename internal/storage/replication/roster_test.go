@@ -10,7 +10,7 @@ import (
 )
 
 func TestALargeRosterIsWrittenOnlyWhenItsStoresChange(t *testing.T) {
-	r := newRoll()
+	r := newRosterTracker()
 	write := func(revision uint64, stores ...int) *Write {
 		for _, count := range stores {
 			members := make([]protocol.MemberRecord, count)

@@ -6,39 +6,40 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Remains is what a store has whose cluster has lost its replicated log.
+// Remains is the contents of a store whose cluster has lost its Raft log.
 type Remains struct {
 	Store  sharding.Incarnation
 	Roster Roster
-	// Copies has all shards that have rows or a head. The head of one that has none has only the epoch of its owner.
+	// Replicas has all shards with rows or a head. For one without a head, Head has only the epoch of its owner.
 	Copies []Kept
-	// Diverged says that the store has writes which the cluster lost when it continued from old disks. Terms and
+	// Diverged is true if the store has writes which the cluster lost when it continued from old disks. Terms and
 	// revisions of the two histories cannot be compared, so such a store takes precedence.
 	Diverged bool
 }
 
-// Salvage says how the state of a cluster is put together from the stores that are left.
+// Salvage describes how to assemble the state of a cluster from its remaining stores.
 type Salvage struct {
 	Shards  map[sharding.TypeName]uint32
 	Initial map[sharding.TypeName]uint32 // as in Roster
 	// KeySeparators is as in Roster too.
 	KeySeparators map[sharding.TypeName]string
-	// Best has the newest whole copy of each shard that has one.
+	// Best has the newest complete replica of each shard that has one.
 	Best map[Place]Choice
-	// Missing are the stores that may have more. If there is none, Best has all that was acknowledged.
+	// Missing are the stores that may have more. If there is none, Best has every acknowledged write.
 	Missing []Holder
 }
 
-// Choice is a copy, and the index of the Remains that have it.
+// Choice is a replica, and the index of the Remains that has it.
 type Choice struct {
 	Kept
 	From int
 }
 
-// Salvaged judges the stores of one cluster. The newest roster of each type says which stores are needed.
+// Salvaged chooses the best replicas among the stores of one cluster. The newest roster of each type determines which
+// stores are needed.
 func Salvaged(all []Remains) Salvage {
 	s := Salvage{Shards: map[sharding.TypeName]uint32{}, Best: map[Place]Choice{}}
-	newest, there := map[sharding.TypeName]Roster{}, map[sharding.Incarnation]bool{}
+	newest, present := map[sharding.TypeName]Roster{}, map[sharding.Incarnation]bool{}
 	dropped := map[sharding.TypeName]uint64{}
 	// Stores of the other history only supply the shards that the diverged ones lack.
 	anyDiverged := slices.ContainsFunc(all, func(r Remains) bool { return r.Diverged })
@@ -50,7 +51,7 @@ func Salvaged(all []Remains) Salvage {
 		}
 	}
 	for i, r := range all {
-		there[r.Store] = r.Roster.Revision > 0 || len(r.Copies) > 0 // else it was made anew
+		present[r.Store] = r.Roster.Revision > 0 || len(r.Copies) > 0 // otherwise it was recreated empty
 
 		for name := range r.Roster.Shards { // unordered: each type is judged alone
 			if r.Diverged == anyDiverged && r.Roster.Revision > max(newest[name].Revision, dropped[name]) {
@@ -61,12 +62,12 @@ func Salvaged(all []Remains) Salvage {
 			if k.Head.Life < dropped[k.Place.Type] {
 				continue
 			}
-			best, some := s.Best[k.Place]
-			better := !some || best.isBefore(k)
-			if some && all[best.From].Diverged != r.Diverged {
+			best, found := s.Best[k.Place]
+			better := !found || best.isBefore(k)
+			if found && all[best.From].Diverged != r.Diverged {
 				better = r.Diverged
 			}
-			if better && k.Head.isWholeAt(k.end()) {
+			if better && k.Head.isCompleteAt(k.end()) {
 				s.Best[k.Place] = Choice{k, i}
 			}
 		}
@@ -86,13 +87,14 @@ func Salvaged(all []Remains) Salvage {
 			s.Initial[name] = r.Initial[name]
 		}
 	}
-	s.Missing = slices.DeleteFunc(distinct(s.Missing), func(h Holder) bool { return there[h.Store] })
+	s.Missing = slices.DeleteFunc(distinct(s.Missing), func(h Holder) bool { return present[h.Store] })
 	return s
 }
 
 func (k Kept) end() Position { return k.Head.Applied.At + Position(len(k.Log)) }
 
-// term is that of the last record. A copy may have heard of a newer term, and not have cut off yet what that one lacks.
+// term returns the term of the last record. Head.Term may be newer, while the replica still has records that the newer
+// term will truncate.
 func (k Kept) term() Term {
 	if len(k.Log) > 0 {
 		return k.Log[len(k.Log)-1].Term
@@ -103,7 +105,8 @@ func (k Kept) term() Term {
 	return k.Head.Term
 }
 
-// isBefore says that another copy has all that was acknowledged of this one. Each term begins with all that (C3).
+// isBefore reports whether o is the better replica. A later term is better, since it began with every acknowledged
+// write (C3). Within a term, the longer log is, and then the one that is not corrupt.
 func (k Kept) isBefore(o Kept) bool {
 	if k.term() != o.term() {
 		return k.term().Less(o.term())

@@ -11,19 +11,19 @@ import (
 	"github.com/droverhq/drover/internal/protocol"
 )
 
-// A copy takes one snapshot, and then the next record and no other (C5).
+// A joiner takes one snapshot, and then the next record and no other (C5).
 func TestSnapshotAndThenRecords(t *testing.T) {
 	a, b, _ := sites(t)
 	tell(1, protocol.Copies{Set: stores(a), Target: b.store, Task: 5}, a, b)
 	term, at10 := Term{Epoch: 1}, Mark{At: 10, Hash: 7}
-	give := func(m Message) (answer Message) {
+	give := func(m Message) (reply Message) {
 		m.Place, m.Term, m.Task = here, term, 5
 		m.Sum += m.checksum()
 		b.out = nil
 		if b.step(Received{From: a.self, Message: &m}); len(b.out) > 0 {
-			answer = *b.out[0].Message
+			reply = *b.out[0].Message
 		}
-		return answer
+		return reply
 	}
 	record := func(after Mark, entity, value string) Message {
 		r := Record{Mark: after.next(term, row(entity, value)), Term: term, Rows: row(entity, value)}
@@ -52,40 +52,40 @@ func TestSnapshotAndThenRecords(t *testing.T) {
 	assert.Equal(t, map[string]string{"x": "2"}, b.rows)
 }
 
-// The target has caught up, and the owner takes one more record before it hears that the target is in the set. That
-// record is not sure, and so no handoff ends, before the target has it (C1).
+// The target has caught up, and the owner appends one more record before it learns that the target is in the set. That
+// record is not committed, and so no handoff ends, before the target has it (C1).
 func TestJoiningWindow(t *testing.T) {
 	a, b, _ := sites(t)
 	tell(1, protocol.Copies{Set: stores(a), Target: b.store, Task: 5}, a, b)
 	talk(a, b)
 	a.set("x", "1")
-	require.Equal(t, a.end(), a.sure, "a copy that fills holds up nothing")
+	require.Equal(t, a.end(), a.committed, "a joiner that receives its snapshot delays no commit")
 	a.scan()
 	talk(a, b)
 	require.Len(t, a.asked, 1)
 	a.set("x", "2")
-	assert.Less(t, a.sure, a.end())
+	assert.Less(t, a.committed, a.end())
 	talk(a, b)
-	assert.Equal(t, a.end(), a.sure)
+	assert.Equal(t, a.end(), a.committed)
 }
 
-// Writers do not wait behind the backlog of a copy that joins.
+// Writers do not wait behind the backlog of a joiner.
 func TestBacklogHoldsUpNobody(t *testing.T) {
 	a, b, _ := sites(t)
 	tell(1, protocol.Copies{Set: stores(a), Target: b.store, Task: 5}, a, b)
 	talk(a, b)
-	a.set("x", strings.Repeat("x", window/2))
+	a.set("x", strings.Repeat("x", peerWindow/2))
 	a.scan()
 	a.to(b)
 	b.to(a)
 	a.set("x", "2")
-	assert.Equal(t, a.end(), a.sure)
+	assert.Equal(t, a.end(), a.committed)
 	talk(a, b)
 	assert.Len(t, a.asked, 1)
 }
 
-// The owner alone has x = 2 when it dies. Its rows still have x = 1, so its successor can cut the record off (C4).
-func TestCut(t *testing.T) {
+// The owner alone has x = 2 when it dies. Its rows still have x = 1, so its successor can truncate the record (C4).
+func TestSuccessorTruncatesAnUncommittedRecord(t *testing.T) {
 	a, b, c := pair(t)
 	a.set("x", "2")
 	a.set("x", "3")
@@ -101,7 +101,7 @@ func TestCut(t *testing.T) {
 	assert.False(t, b.m.Busy(), "nothing is left to do")
 }
 
-// A new owner has a record that the other copy lacks. Nothing of it shows before that one has it too (C3).
+// A new owner has a record that its follower lacks. It is not readable before the follower has it too (C3).
 func TestNewOwnerTellsNothingThatItCanLose(t *testing.T) {
 	a, b, c := pair(t)
 	a.hangs = true
@@ -127,7 +127,7 @@ func TestOldOwnerIsFenced(t *testing.T) {
 	tell(1, c, a, b) // even if the map were old
 	a.set("x", "2")
 	talk(a, b)
-	assert.Less(t, a.sure, a.end())
+	assert.Less(t, a.committed, a.end())
 }
 
 // Records count only if they come from the owner, whatever epoch they name.
@@ -152,7 +152,7 @@ func TestStandbyRestarts(t *testing.T) {
 	a.out = nil
 	a.wait(500 * time.Millisecond)
 	talk(a, b)
-	assert.Equal(t, a.end(), a.sure)
+	assert.Equal(t, a.end(), a.committed)
 	assert.Empty(t, a.scans)
 	assert.Empty(t, a.asked)
 }
@@ -163,7 +163,7 @@ func TestOwnersDiskFails(t *testing.T) {
 	a.hangs = true
 	a.set("x", "2")
 	talk(a, b)
-	assert.Less(t, a.sure, a.end())
+	assert.Less(t, a.committed, a.end())
 	a.step(Lost{})
 	a.load()
 	a.step(Opened{here, 1})
@@ -182,16 +182,18 @@ func TestSilentStandby(t *testing.T) {
 	a.wait(900 * time.Millisecond)
 	require.Empty(t, a.asked)
 	a.wait(time.Minute)
-	want := protocol.SetChange{Shard: 1, Epoch: 1, Number: 6, Task: 6, Set: stores(a), Failed: b.store, Why: silent}
+	want := protocol.SetChange{
+		Shard: 1, Epoch: 1, Number: 6, Task: 6, Set: stores(a), Failed: b.store, Why: reasonSilent,
+	}
 	assert.Equal(t, want, a.asked[0])
-	assert.Less(t, a.sure, a.end())
+	assert.Less(t, a.committed, a.end())
 	tell(1, protocol.Copies{Set: stores(a), Number: 7, Task: 6}, a)
-	assert.Equal(t, a.end(), a.sure)
+	assert.Equal(t, a.end(), a.committed)
 }
 
-// A copy outside the set is wiped after a while. It stays while its shard waits, and under a map that is older than
+// A replica outside the set is wiped after a while. It stays while its shard waits, and under a map that is older than
 // the set that it has been in.
-func TestCopyOutsideTheSet(t *testing.T) {
+func TestReplicaOutsideTheSet(t *testing.T) {
 	a, b, _ := pair(t)
 	a.set("x", "2")
 	talk(a, b)
@@ -237,7 +239,7 @@ func TestEstimate(t *testing.T) {
 	assert.False(t, known)
 }
 
-// Whatever decodes can be given to an owner and to a copy, and is the same when it is encoded again.
+// Whatever decodes can be given to an owner and to a follower, and is the same when it is encoded again.
 func FuzzMessage(f *testing.F) {
 	rows := []Row{{Entity: "\xff", Key: []byte{1}, Value: []byte{}}, {Entity: "x"}}
 	for kind := Append; kind <= Ahead; kind++ {
@@ -282,7 +284,7 @@ func TestOwnerWithAnOldDiskYields(t *testing.T) {
 		for _, asked := range a.asked {
 			require.Equal(t, stores(b), asked.Set)
 		}
-		assert.Less(t, a.sure, a.end())
+		assert.Less(t, a.committed, a.end())
 		tell(3, protocol.Copies{Set: stores(b), Number: 7}, b)
 		b.step(Opened{here, 3})
 		assert.Equal(t, "2", b.rows["x"])

@@ -8,8 +8,8 @@ import "github.com/droverhq/drover/sharding"
 //
 // ok is false until the disk has the start of this owner's term, and if another replica is known to be ahead.
 func (m *Machine) Unapplied(p Place, e sharding.Epoch) (records []Record, ok bool) {
-	s := m.writes(p, e)
-	if s == nil || s.owner.durable < s.owner.first || s.owner.better != nil {
+	s := m.openShard(p, e)
+	if s == nil || s.owner.durable < s.owner.first || s.owner.ahead != nil {
 		return nil, false
 	}
 	return s.span(max(s.base.At, s.owner.readable), s.end()), true

@@ -2,18 +2,18 @@ package replication
 
 import "slices"
 
-// A disk can come back without what it wrote in its last moments, and the log cannot know that. If it then becomes
-// owner, it would cut off acknowledged records in the other copy. So that copy answers Ahead, and the owner asks for a
-// set without its own store. It has served nothing by then, since its first record is not sure.
+// A disk can come back without its last writes, and the Raft log cannot know that. If its node then became owner, it
+// would truncate acknowledged records on the followers. So such a follower replies Ahead, and the owner yields: it
+// asks for a set without its own store. It has served nothing by then, since its first record is not committed.
 //
-// The other copy cannot always tell whether what it has more was acknowledged. It takes that for granted while the
-// owner doubts its log, which it does from the start of its process until it has been in step with the set. A standby
-// that takes over from a failed owner has no doubts, so an ordinary failover copies nothing anew.
+// A follower cannot always tell whether its additional records were acknowledged. It assumes so while the owner is
+// unconfirmed, which lasts from the start of the owner's process until its replica has agreed with the set. A running
+// standby that succeeds a failed owner is confirmed, so an ordinary failover rebuilds no replica.
 
-// isAhead says that a new owner lacks changes which this copy has, and which may have been acknowledged.
+// isAhead reports whether this replica has changes that a new owner lacks, and that may have been acknowledged.
 func (s *shard) isAhead(msg *Message) bool {
 	first := slices.IndexFunc(msg.Records, func(r Record) bool { return r.Term == msg.Term })
-	if first < 0 || !s.isWhole() {
+	if first < 0 || !s.isComplete() {
 		return false
 	}
 	// An earlier message may have brought the term: a part of a long log, or the answer to Sync.
@@ -21,7 +21,7 @@ func (s *shard) isAhead(msg *Message) bool {
 		return false
 	}
 	if msg.Records[first].Mark.At <= s.head.Applied.At {
-		return true // rows come from sure records alone
+		return true // only committed records are applied
 	}
 	last := msg.Mark // the owner's last change: first records of terms do not count
 	for _, r := range msg.Records[:first] {
@@ -42,6 +42,6 @@ func (s *shard) conflictsWith(k Mark) bool { return k.At >= s.base.At && k.At <=
 
 // showsAhead reports whether a replica's answer says that it is ahead. One that has applied records beyond the owner's
 // log has nothing left to compare, and acknowledges its own position.
-func (s *shard) showsAhead(answer *Message) bool {
-	return answer.Kind == Ahead || answer.Kind == Ack && answer.Mark.At > s.end()
+func (s *shard) showsAhead(reply *Message) bool {
+	return reply.Kind == Ahead || reply.Kind == Ack && reply.Mark.At > s.end()
 }

@@ -16,13 +16,13 @@ func TestOwnerYieldsIfItsFirstRecordComesInALaterMessage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b, _, set := strictPair(t)
 			settle(a, b)
-			a.set("large", strings.Repeat("x", perMessage))
+			a.set("large", strings.Repeat("x", maxAppendBytes))
 			head, log := *a.head, maps.Clone(a.log)
 			for range lostRecords {
 				a.set("x", "2")
 				talk(a, b)
 			}
-			require.Equal(t, a.end(), a.sure)
+			require.Equal(t, a.end(), a.committed)
 
 			a.head, a.log, a.rows["x"] = &head, log, "1"
 			a.restart()
