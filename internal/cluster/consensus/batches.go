@@ -54,7 +54,7 @@ func newBatches(file io.ReaderAt, base uint64) *batches {
 	}
 }
 
-// whole reads the batch that begins at a place, and says whether there is a whole one. An error is the disk's.
+// whole reads the batch that begins at a place, and reports whether there is a whole one. An error is the disk's.
 func (b *batches) whole(at int64) (found batch, ok bool, err error) {
 	if b.at != at {
 		b.in.Reset(io.NewSectionReader(b.file, at, math.MaxInt64-at))
@@ -80,8 +80,8 @@ func (b *batches) whole(at int64) (found batch, ok bool, err error) {
 		if err != nil {
 			return batch{}, false, err
 		}
-		kind, value, sound := readFrameHead(head)
-		if !sound {
+		kind, value, healthy := readFrameHead(head)
+		if !healthy {
 			return batch{}, false, nil
 		}
 		if kind == frameEnd {
@@ -130,7 +130,7 @@ func (b *batches) pass(n int64, sum *uint32) error {
 	return nil
 }
 
-// readFrameHead gives the type of a frame, and its length or, of the last one in a batch, the checksum.
+// readFrameHead returns the type of a frame, and its length or, of the last one in a batch, the checksum.
 func readFrameHead(head []byte) (kind byte, value uint32, ok bool) {
 	kind, value = head[0], binary.LittleEndian.Uint32(head[4:])
 	ok = kind >= frameEntry && kind <= frameEnd && head[1]|head[2]|head[3] == 0 && (kind == frameEnd || value > 0)

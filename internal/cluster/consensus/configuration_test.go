@@ -24,12 +24,12 @@ func testChangeIsTiedToItsConfiguration(t *testing.T) {
 		return c
 	})
 	leader := servers[0]
-	done, err := leader.takeTurn(t.Context())
+	done, err := leader.lockConfiguration(t.Context())
 	require.NoError(t, err)
-	seats, known, index, err := leader.look()
+	configured, known, index, err := leader.readMembership()
 	done()
 	require.NoError(t, err)
-	require.Len(t, seats, 3)
+	require.Len(t, configured, 3)
 	require.NotZero(t, index)
 
 	require.NoError(t, leader.Remove(t.Context(), servers[2].id))
@@ -44,8 +44,8 @@ func testChangeIsTiedToItsConfiguration(t *testing.T) {
 		require.NoError(t, s.Close())
 	}
 	start(t, leader)
-	seats, index = leader.configured.read()
-	assert.Len(t, seats, 2, "the snapshot's")
+	configured, index = leader.configured.read()
+	assert.Len(t, configured, 2, "the snapshot's")
 	assert.NotZero(t, index)
 	start(t, servers[1])
 	eventually(t, "somebody leads", func() bool { return leaderOf(servers[:2]) != nil })
@@ -60,7 +60,7 @@ func testChangeIsTiedToItsConfiguration(t *testing.T) {
 }
 
 // A new leader has its predecessor's last change in its log before it has applied it. Until then it must not say that
-// a server has no vote, or no seat.
+// a server has no vote, or no entry.
 func TestNothingIsJudgedByAnOldConfiguration(t *testing.T) {
 	bubble.Test(t, testNothingIsJudgedByAnOldConfiguration)
 }
@@ -71,12 +71,13 @@ func testNothingIsJudgedByAnOldConfiguration(t *testing.T) {
 		return c
 	})
 	leader, last := servers[0], servers[2].id
-	done, err := leader.takeTurn(t.Context())
+	done, err := leader.lockConfiguration(t.Context())
 	require.NoError(t, err)
-	seats, index := leader.configured.read()
+	configured, index := leader.configured.read()
 	leader.configured.mu.Lock()
 	leader.configured.index = index - 1
-	leader.configured.seats = slices.DeleteFunc(slices.Clone(seats), func(s seat) bool { return s.ID == last })
+	leader.configured.servers = slices.DeleteFunc(slices.Clone(configured),
+		func(s raftServer) bool { return s.ID == last })
 	leader.configured.mu.Unlock()
 	done()
 

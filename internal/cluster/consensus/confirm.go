@@ -34,7 +34,8 @@ func (c *confirmations) accepted(by raft.ServerID, term, round uint64) {
 	if term < c.term || round <= c.rounds[by] {
 		return
 	}
-	if c.rounds[by] = round; c.changed != nil {
+	c.rounds[by] = round
+	if c.changed != nil {
 		close(c.changed)
 		c.changed = nil
 	}
@@ -68,11 +69,11 @@ func (p *Plane) ConfirmLeadership(ctx context.Context) bool {
 		return false
 	}
 	for {
-		seats, err := p.seats()
+		servers, err := p.latestServers()
 		if err != nil || !p.leadsIn(term) { // a leader without a majority steps down when its lease ends
 			return false
 		}
-		changed := p.confirmations.await(p.cfg.Server, votersAfter(seats, change{}), term, round)
+		changed := p.confirmations.await(p.cfg.Server, votersAfter(servers, change{}), term, round)
 		if changed == nil {
 			return true
 		}

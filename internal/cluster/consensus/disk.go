@@ -232,7 +232,7 @@ type tail struct {
 	closed bool
 }
 
-// file gives the file, made or read anew where needed.
+// file returns the file, made or read anew where needed.
 func (t *tail) file() (types.SegmentWriter, error) {
 	t.making.Lock()
 	defer t.making.Unlock()
@@ -264,7 +264,7 @@ func (t *tail) file() (types.SegmentWriter, error) {
 	return w, nil
 }
 
-// usable gives the file if entries can be appended to it as it is.
+// usable returns the file if entries can be appended to it as it is.
 func (t *tail) usable() (types.SegmentWriter, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -277,7 +277,7 @@ func (t *tail) usable() (types.SegmentWriter, error) {
 	return t.w, nil
 }
 
-// present gives the file if there is one.
+// present returns the file if there is one.
 func (t *tail) present() types.SegmentWriter {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

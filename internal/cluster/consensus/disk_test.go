@@ -266,7 +266,7 @@ func (b *badDisk) run() {
 			b.append(terms)
 		}
 		b.p.disk.mu.Lock()
-		if b.p.disk.pending == nil && b.p.log.cut.Load() == 0 {
+		if b.p.disk.pending == nil && b.p.log.truncatedFrom.Load() == 0 {
 			b.after = nil
 		}
 		b.p.disk.mu.Unlock()
@@ -599,7 +599,7 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 	spoil(sink)
 	require.Error(t, sink.Close())
 	require.NotNil(t, f.now[snapshotFault].Load())
-	require.NoError(t, f.present(), "without a snapshot it can do its work")
+	require.NoError(t, f.current(), "without a snapshot it can do its work")
 	empty("after a failed Close")
 
 	sink = create()

@@ -109,8 +109,8 @@ func (s timedVotes) Set(key, value []byte) error {
 
 // Stand starts an election at once if this server is the only voter, since it need not wait for another leader.
 func (p *Plane) Stand() {
-	seats, err := p.seats()
-	if voters := votersAfter(seats, change{}); err == nil && len(voters) == 1 && voters[0] == p.cfg.Server {
+	servers, err := p.latestServers()
+	if voters := votersAfter(servers, change{}); err == nil && len(voters) == 1 && voters[0] == p.cfg.Server {
 		p.election.update(func(*raft.ReloadableConfig) bool { return true })
 	}
 }

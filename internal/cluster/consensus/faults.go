@@ -10,12 +10,11 @@ import (
 	"github.com/droverhq/drover/internal/base/logging"
 )
 
-// faults are what cannot be written to the disk at present: the disk is full, or it hangs. A disk that hangs reports
-// no error, so every write is timed: one that takes longer than patience is a fault for as long as it lasts. Its
-// methods may be called from any goroutine.
+// faults records what cannot be written because the disk is full or hangs. A disk that hangs reports no error, so a
+// write that exceeds timeout is a fault until it finishes. The methods are safe for concurrent use.
 type faults struct {
 	logger   *slog.Logger
-	patience time.Duration
+	timeout  time.Duration
 	closing  <-chan struct{} // closed when raft is about to end: from then on nobody waits for the disk
 	limit    logging.Limiter
 	now      [faultKinds]atomic.Pointer[error]
@@ -49,19 +48,19 @@ func (k faultKind) effect() string {
 	}
 }
 
-// errNoAnswer says that the disk hangs: it neither takes a write nor refuses it.
+// errNoAnswer means that the disk hangs: it neither finishes a write nor refuses it.
 var errNoAnswer = errors.New("the disk has not answered")
 
-func newFaults(l *slog.Logger, patience time.Duration, closing <-chan struct{}) *faults {
+func newFaults(l *slog.Logger, timeout time.Duration, closing <-chan struct{}) *faults {
 	return &faults{
-		logger:   l,
-		patience: patience,
-		closing:  closing,
-		limit:    logging.Limiter{Every: repeatAfter},
+		logger:  l,
+		timeout: timeout,
+		closing: closing,
+		limit:   logging.Limiter{Every: repeatEvery},
 	}
 }
 
-// note takes the outcome of a write, tells what has changed, and repeats once in a while what has not. It returns err.
+// note records the outcome of a write, and returns err. It logs a change, and periodically a fault that lasts.
 func (f *faults) note(k faultKind, err error) error {
 	if err == nil {
 		if f.now[k].Swap(nil) != nil {
@@ -85,10 +84,10 @@ func (f *faults) note(k faultKind, err error) error {
 }
 
 // noAnswer is the error of a write that takes too long.
-func (f *faults) noAnswer() error { return fmt.Errorf("%w for %s", errNoAnswer, f.patience) }
+func (f *faults) noAnswer() error { return fmt.Errorf("%w for %s", errNoAnswer, f.timeout) }
 
-// present gives the gravest fault that keeps this server from its work; nil: none.
-func (f *faults) present() error {
+// current returns the most serious fault that keeps this server from leading or voting, or nil.
+func (f *faults) current() error {
 	for k := range snapshotFault {
 		if err := f.now[k].Load(); err != nil {
 			return fmt.Errorf("%s cannot be written: %w; %s", k, *err, k.effect())
@@ -108,7 +107,7 @@ func begin(write func() error) <-chan error {
 // it gives up a disk that hangs, with errClosing. It notes an error; whether a success ends the fault is for the
 // caller to say.
 func (f *faults) await(k faultKind, write <-chan error) error {
-	late := time.NewTimer(f.patience)
+	late := time.NewTimer(f.timeout)
 	defer late.Stop()
 	hangs, closing := false, f.closing
 	for !hangs || closing != nil {
@@ -121,7 +120,7 @@ func (f *faults) await(k faultKind, write <-chan error) error {
 		case <-late.C:
 			hangs = true
 			_ = f.note(k, f.noAnswer()) // again and again, as what lasts is repeated in the log
-			late.Reset(f.patience)
+			late.Reset(f.timeout)
 		case <-closing:
 			closing = nil
 		}

@@ -127,7 +127,7 @@ func testLeaderOnAHangingDisk(t *testing.T) {
 	servers := threeVoters(t, func(i int, c Config) Config {
 		if i == 0 {
 			c = disk.config(c)
-			c.patience = 600 * time.Millisecond
+			c.diskTimeout = 600 * time.Millisecond
 		}
 		return c
 	})
@@ -167,7 +167,7 @@ func testOnlyVoterOnAHangingDisk(t *testing.T) {
 	disk, s := &room{}, &server{id: sharding.Incarnation{1}, dir: t.TempDir()}
 	s.change = func(c Config) Config {
 		c = disk.config(c)
-		c.patience = 300 * time.Millisecond
+		c.diskTimeout = 300 * time.Millisecond
 		return c
 	}
 	start(t, s)

@@ -57,7 +57,7 @@ func readMark(path string) (mark, error) {
 // marks are the files of the mark.
 type marks []string
 
-// read gives the newest mark that is left, and an error for each file that has lost its own. None at all is no loss:
+// read returns the newest mark that is left, and an error for each file that has lost its own. None at all is no loss:
 // the first releases wrote none.
 func (f marks) read() (newest mark, lost error) {
 	none := 0

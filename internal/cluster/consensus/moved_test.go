@@ -80,15 +80,15 @@ func testAllComeBackElsewhere(t *testing.T) {
 				return false
 			}
 			leader.SetKnown(known())
-			seats, err := leader.seats()
+			configured, err := leader.latestServers()
 			require.NoError(t, err)
 			voters, noted := 0, 0
-			for _, seat := range seats {
-				if seat.Voter {
+			for _, entry := range configured {
+				if entry.Voter {
 					voters++
 				}
 				for _, s := range servers {
-					if s.id == seat.ID && s.addr == seat.Address {
+					if s.id == entry.ID && s.addr == entry.Address {
 						noted++
 					}
 				}

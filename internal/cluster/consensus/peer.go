@@ -25,7 +25,7 @@ import (
 // addressed gives raft's transport the UUID along with the address.
 type addressed struct {
 	*raft.NetworkTransport
-	insistence
+	appendRetrier
 	candidacy
 	resignation   *resignation
 	election      *electionTimer
@@ -56,7 +56,7 @@ func (t addressed) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress)
 
 func (t addressed) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest,
 	r *raft.AppendEntriesResponse) error {
-	return t.offer(id, q, r, func() error {
+	return t.sendWithRetry(id, q, r, func() error {
 		if err := cmp.Or(t.awaitCommit(id, q), t.resignation.err()); err != nil {
 			return err
 		}

@@ -1,18 +1,3 @@
-// Package consensus is the only importer of raft. It is a thin shell round the
-// coordinator machine: it feeds the committed entries to it in order, proposes
-// what it wants in the log, and tells it who leads. It interprets no entry.
-//
-// Goroutines, all ended by Close:
-//   - the owner: owns the machine; everything else sends to it through inbox, which never blocks the sender. The
-//     leadership watcher tells the machine the time itself while the owner has nothing to do;
-//   - the proposer: takes entries from the owner in order and hands them to raft, which may block;
-//   - the leadership watcher: compares raft's state and term with what the machine was told last;
-//   - the forwarder: passes the requests of other servers to raft;
-//   - the steward: on the leader, changes raft's membership one step at a time;
-//   - the marker: records how much of the log is on disk (mark.go);
-//   - one for each replication pipeline, which reads its responses (pipeline.go).
-//
-// Short-lived ones perform disk writes and wait for raft, so that their callers can time out.
 package consensus
 
 import (
@@ -50,7 +35,7 @@ type Machine interface {
 	Restore([]byte) error
 }
 
-// StreamLayer gives raft its connections; each is authenticated by the transport.
+// StreamLayer provides raft's connections. The transport authenticates each of them.
 type StreamLayer interface {
 	net.Listener
 	// DialRaft connects to a server, wherever it is now; address is where raft's log has it.
@@ -65,15 +50,15 @@ type Config struct {
 	Stream  StreamLayer
 	Machine Machine
 	Now     func() sharding.Instant // CLOCK_BOOTTIME
-	// Do carries out one command of the machine, other than Propose and Barrier.
-	// It is called by whoever is at work on the machine, one at a time and in order, and must not block.
+	// Do runs one command of the machine, other than Propose, Barrier and TransferLeadership. It is called by the
+	// goroutine that steps the machine, one command at a time and in order. It must not block.
 	Do func(coordinator.Command)
-	// Fatal is told, once, why this server can apply no more; the node must end.
+	// Fatal is called with the reason why this server cannot continue. The node must then stop.
 	Fatal  func(error)
 	Logger *slog.Logger
 	// Heartbeat is raft's heartbeat and election time-out, default 1 s; the leader lease is half of it.
 	Heartbeat time.Duration
-	// VoterGrace is how long a voter may be failed before a spare takes its seat; default 10 s.
+	// VoterGrace is how long a voter may be down before a spare replaces it; default 10 s.
 	VoterGrace time.Duration
 	// SegmentSize is the size of the log's files; 0 takes the library's default.
 	SegmentSize int
@@ -84,14 +69,14 @@ type Config struct {
 	// files and index take the place of the log's files, in tests.
 	files func(types.SegmentFiler) types.SegmentFiler
 	index func(types.MetaStore) types.MetaStore
-	// patience is how long the disk may take for a write before it counts as hanging; default three heartbeat
-	// time-outs, and no less than leastPatience.
-	patience time.Duration
+	// diskTimeout is how long a write may take before the disk counts as hanging; default three heartbeat timeouts,
+	// and at least minDiskTimeout.
+	diskTimeout time.Duration
 	// ConfirmReady asks a server whether it has caught up with index and holds the active modules.
 	ConfirmReady func(ctx context.Context, s Server, index uint64) bool
-	// Admit is asked of each raft connection that comes in, before raft reads anything of it: raft compares entries
-	// by index and term alone, and those of two clusters may share both. meant says whether it is for this server; if
-	// not, it is closed either way.
+	// Admit decides whether to accept an incoming raft connection, before raft reads from it: raft compares entries by
+	// index and term alone, and those of two clusters may share both. meant is true if the connection is for this
+	// server. If not, it is closed either way.
 	Admit func(conn net.Conn, meant bool) bool
 	// Answers reports whether a server replies and has the log up to index: membership takes seconds to find out that
 	// one has died, and never finds out that its disk hangs.
@@ -100,31 +85,31 @@ type Config struct {
 
 // Plane is a raft server with the coordinator machine on it.
 type Plane struct {
-	cfg     Config
-	log     *store
-	disk    *disk
-	snaps   *snapshots
-	faults  *faults
-	raft    *raft.Raft
-	inbox   *queue.Queue[item]
-	out     *queue.Queue[*protocol.Entry]
-	ctx     context.Context
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-	applied atomic.Uint64                      // index of the newest entry that the machine has, also by a snapshot
-	open    atomic.Int64                       // answers of raft that are due, and one while the proposer runs
-	quiet   chan struct{}                      // closed when open is 0
-	ticking atomic.Bool                        // a tick waits in inbox
-	stirred atomic.Bool                        // the machine has had to do with more than the time since the last tick
-	broken  bool                               // owner's: an entry or a snapshot could not be read
-	refused error                              // the snapshot that could not, for the start
-	turn    chan struct{}                      // full: raft's configuration is being changed
-	absent  absent                             // whose turn it is
-	readyAt map[sharding.Incarnation]time.Time // whose turn it is: when a spare was last found ready
-	said    string                             // steward's: the last trouble that it has told, and when
-	saidAt  time.Time
+	cfg         Config
+	log         *store
+	disk        *disk
+	snaps       *snapshots
+	faults      *faults
+	raft        *raft.Raft
+	inbox       *queue.Queue[item]
+	out         *queue.Queue[*protocol.Entry]
+	ctx         context.Context
+	cancel      context.CancelFunc
+	wg          sync.WaitGroup
+	applied     atomic.Uint64                      // the index of the machine's newest entry, or of its snapshot
+	open        atomic.Int64                       // unanswered proposals, plus one while the proposer runs
+	quiet       chan struct{}                      // closed when open is 0
+	ticking     atomic.Bool                        // a tick waits in inbox
+	active      atomic.Bool                        // the machine has done more than tick since the last tick
+	broken      bool                               // owner only: an entry or a snapshot could not be read
+	refused     error                              // why a snapshot could not be read, for Open to return
+	configLock  chan struct{}                      // full while the configuration is being changed
+	absent      absent                             // guarded by configLock
+	readyAt     map[sharding.Incarnation]time.Time // when each spare was last found ready; guarded by configLock
+	lastWarning string                             // reconciler only: the last error logged, and when
+	warnedAt    time.Time
 
-	excludedAt time.Time // of the last attempt by handOverIfExcluded; guarded by turn
+	excludedAt time.Time // of the last attempt by handOverIfExcluded; guarded by configLock
 
 	resignation   resignation
 	election      electionTimer
@@ -132,8 +117,8 @@ type Plane struct {
 	transfers     transfers
 	confirmations confirmations
 	configured    configuration
-	votersAt      uint64       // owner's: the index of the configuration that the machine knows
-	handovers     atomic.Int32 // of leadership that are under way
+	votersAt      uint64       // owner only: the index of the configuration that the machine knows
+	handovers     atomic.Int32 // leadership transfers in progress
 
 	mu    sync.Mutex
 	known []Server
@@ -149,21 +134,21 @@ type item struct {
 }
 
 const (
-	tickEvery   = 50 * time.Millisecond
-	restEvery   = 200 * time.Millisecond // between two ticks where nothing happens
-	stewardWait = 500 * time.Millisecond
+	tickEvery      = 50 * time.Millisecond
+	idleTickEvery  = 200 * time.Millisecond // while the machine is not active
+	reconcileEvery = 500 * time.Millisecond
 )
 
-// leastPatience is what a sound disk may take for a write while the machine is busy with something else.
-const leastPatience = 3 * time.Second
+// minDiskTimeout is how long a healthy disk may take for a write on a busy machine.
+const minDiskTimeout = 3 * time.Second
 
 // inFlight is how many requests a voter may be sent before it has answered the first; see also pipeline.go. Without a
 // pipeline, 1, a server that is removed under load hardly ever hears of it.
 const inFlight = 18
 
-// together is how many entries may share a write to the disk. A node that ends, or comes, brings one for each of its
-// shards.
-const together = 256
+// maxAppendEntries is how many entries may share a write to the disk. A node that stops or joins causes an entry for
+// each of its shards.
+const maxAppendEntries = 256
 
 // Open opens the log in Dir and starts raft. It neither bootstraps nor joins: a
 // server without a configuration waits to be added.
@@ -177,8 +162,8 @@ func Open(cfg Config) (*Plane, error) {
 	if cfg.VoterGrace == 0 {
 		cfg.VoterGrace = 10 * time.Second
 	}
-	if cfg.patience == 0 {
-		cfg.patience = max(3*cfg.Heartbeat, leastPatience)
+	if cfg.diskTimeout == 0 {
+		cfg.diskTimeout = max(3*cfg.Heartbeat, minDiskTimeout)
 	}
 	logger := hclog.New(&hclog.LoggerOptions{
 		Name:        "raft",
@@ -191,24 +176,25 @@ func Open(cfg Config) (*Plane, error) {
 		return nil, fmt.Errorf("raft log: %w", err)
 	}
 	p := &Plane{
-		cfg:     cfg,
-		inbox:   queue.New[item](0),
-		out:     queue.New[*protocol.Entry](0),
-		kick:    make(chan struct{}, 1),
-		turn:    make(chan struct{}, 1),
-		readyAt: map[sharding.Incarnation]time.Time{},
-		quiet:   make(chan struct{}),
+		cfg:        cfg,
+		inbox:      queue.New[item](0),
+		out:        queue.New[*protocol.Entry](0),
+		kick:       make(chan struct{}, 1),
+		configLock: make(chan struct{}, 1),
+		readyAt:    map[sharding.Incarnation]time.Time{},
+		quiet:      make(chan struct{}),
 	}
 	p.open.Store(1)
 	p.election.base = cfg.Heartbeat
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.inbound.requests, p.inbound.closing = make(chan raft.RPC), p.ctx.Done()
-	p.faults = newFaults(cfg.Logger, cfg.patience, p.ctx.Done())
+	p.faults = newFaults(cfg.Logger, cfg.diskTimeout, p.ctx.Done())
 	if err := p.openLog(walDir, logger.Named("wal")); err != nil {
 		return nil, fmt.Errorf("raft log in %s cannot be opened: %w; %s", walDir, err, nextStep(err))
 	}
 	var err error
-	if p.snaps, err = openSnapshots(cfg.Dir, p.faults, logger); err != nil {
+	p.snaps, err = openSnapshots(cfg.Dir, p.faults, logger)
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("raft snapshots in %s: %w; %s", cfg.Dir, err, nextStep(err)), p.closeLog())
 	}
 	p.log.covered = p.snaps.covered
@@ -222,10 +208,10 @@ func Open(cfg Config) (*Plane, error) {
 	rc.SnapshotInterval = 3 * cfg.Heartbeat
 	rc.ShutdownOnRemove = false // a removed server may be added again; the node decides when it ends
 	rc.NoLegacyTelemetry = true
-	rc.BatchApplyCh, rc.MaxAppendEntries = true, together
+	rc.BatchApplyCh, rc.MaxAppendEntries = true, maxAppendEntries
 	stream := &streamLayer{cfg.Stream, p.ctx, cfg.Server, cfg.Logger, cfg.Admit}
 	trans := addressed{raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: 3,
-		MaxRPCsInFlight: inFlight, Timeout: maxVoteTime, Logger: logger}), insistence{p.ctx, p.replicates},
+		MaxRPCsInFlight: inFlight, Timeout: maxVoteTime, Logger: logger}), appendRetrier{p.ctx, p.replicates},
 		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election, &p.inbound, &p.transfers,
 		&p.confirmations, rc.LocalID, p.awaitCommit}
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
@@ -247,7 +233,7 @@ func Open(cfg Config) (*Plane, error) {
 	p.wg.Add(3)
 	go p.propose()
 	go p.watchLeadership()
-	go p.steward()
+	go p.reconcile()
 	return p, nil
 }
 
@@ -292,14 +278,14 @@ func (p *Plane) closeLog() error {
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(p.faults.patience):
+	case <-time.After(p.faults.timeout):
 		return fmt.Errorf("the raft log in %s is left open: %w", p.cfg.Dir, p.faults.noAnswer())
 	}
 }
 
-// Fault says what this server cannot write to its disk at present, since that is full or hangs, so that it neither
-// leads nor votes; nil: nothing.
-func (p *Plane) Fault() error { return p.faults.present() }
+// Fault returns what this server cannot write because its disk is full or hangs, or nil. A server with a fault neither
+// leads nor votes.
+func (p *Plane) Fault() error { return p.faults.current() }
 
 // newRaft starts raft, which reads the whole log and panics where it cannot.
 func (p *Plane) newRaft(rc *raft.Config, snaps raft.SnapshotStore, trans raft.Transport) (r *raft.Raft, err error) {
@@ -328,7 +314,7 @@ func (p *Plane) newRaft(rc *raft.Config, snaps raft.SnapshotStore, trans raft.Tr
 // and a follower once to apply it. Each shard that moves has an entry, and a thousand move at once.
 const cachedEntries = 2048
 
-// nextStep says what to do about an error of the log's files.
+// nextStep returns the advice for an error of the log's files.
 func nextStep(err error) string {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG) {
 		return "free space on the disk of data_dir"
@@ -363,10 +349,10 @@ func (p *Plane) Bootstrap(ctx context.Context, voters ...Server) error {
 	return nil
 }
 
-// ErrHasState says that a server has taken part in a cluster already, and cannot found one.
+// ErrHasState means that a server has already taken part in a cluster, and cannot bootstrap one.
 var ErrHasState = raft.ErrCantBootstrap
 
-// HasState says whether the log holds anything: such a server never bootstraps again.
+// HasState reports whether the log has any entry. Such a server never bootstraps again.
 func (p *Plane) HasState() bool { return p.raft.LastIndex() > 0 }
 
 // Post hands an event to the machine. It never blocks.
@@ -391,17 +377,18 @@ func (p *Plane) View(f func()) bool {
 	return true
 }
 
-// Leader gives the name in the leader's messages, which cannot be dialed, and its UUID; ok is false without a leader.
+// Leader returns the name in the leader's messages, which cannot be dialed, and its UUID. ok is false without a
+// leader.
 func (p *Plane) Leader() (address string, id sharding.Incarnation, ok bool) {
 	a, sid := p.raft.LeaderWithID()
 	id, err := sharding.ParseIncarnation(string(sid))
 	return string(a), id, a != "" && err == nil
 }
 
-// Term gives raft's present term.
+// Term returns raft's current term.
 func (p *Plane) Term() uint64 { return p.raft.CurrentTerm() }
 
-// Applied gives the index up to which the machine has applied the log. raft's own figure counts entries that still
+// Applied returns the index up to which the machine has applied the log. raft's own figure includes entries that still
 // wait for the machine.
 func (p *Plane) Applied() uint64 {
 	handed, applied := p.raft.AppliedIndex(), p.applied.Load()
@@ -414,13 +401,13 @@ func (p *Plane) Applied() uint64 {
 	return applied
 }
 
-// SetKnown tells what membership knows of the coordinator-capable nodes; the leader adapts the voters.
+// SetKnown records what membership knows of the coordinator-capable nodes. The leader adapts the voters to it.
 func (p *Plane) SetKnown(known []Server) {
 	p.mu.Lock()
 	same := slices.Equal(p.known, known)
 	p.known = known
 	p.mu.Unlock()
-	if same { // the steward looks from time to time in any case
+	if same { // the reconciler also runs periodically
 		return
 	}
 	select {
@@ -429,8 +416,8 @@ func (p *Plane) SetKnown(known []Server) {
 	}
 }
 
-// patience is how long a change of raft's configuration may wait for its turn.
-const patience = 10 * time.Second
+// enqueueTimeout is how long raft may take to accept a configuration change or a barrier.
+const enqueueTimeout = 10 * time.Second
 
 // awaitFuture waits for raft's answer, which may not come before there is room on the disk again. raft (1.8) forgets
 // some answers when it ends: to a transfer of leadership that it has not begun, and to entries that are committed and
@@ -485,7 +472,7 @@ func (p *Plane) step(ev coordinator.Event) {
 	}
 	commands := p.cfg.Machine.Step(p.cfg.Now(), ev)
 	if _, isTick := ev.(coordinator.Ticked); !isTick || len(commands) > 0 {
-		p.stirred.Store(true)
+		p.active.Store(true)
 	}
 	for _, c := range commands {
 		switch c := c.(type) {
@@ -545,7 +532,7 @@ func (p *Plane) propose() {
 			}
 			p.open.Add(1)
 			f := p.raft.Apply(data, 0)
-			go func() { // Close does not wait for it for long: see wait
+			go func() { // Close does not wait for it for long: see awaitFuture
 				defer p.answered()
 				if err := f.Error(); err != nil {
 					p.Post(coordinator.ProposalFailed{
@@ -559,8 +546,8 @@ func (p *Plane) propose() {
 	}
 }
 
-// isRefusal says that raft never took an entry, so that no leader can commit it. Whatever else it answers may come
-// when the entry is in the log already.
+// isRefusal reports whether raft never accepted an entry, so that no leader can commit it. After any other error, the
+// entry may be in the log.
 func isRefusal(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
 }
@@ -590,8 +577,8 @@ func (p *Plane) watchLeadership() {
 			}
 			p.tick()
 			next := tickEvery
-			if !p.stirred.Swap(false) {
-				next = restEvery
+			if !p.active.Swap(false) {
+				next = idleTickEvery
 			}
 			due = time.Now().Add(next)
 			tick.Reset(sys.UntilNext(next))
@@ -599,7 +586,8 @@ func (p *Plane) watchLeadership() {
 		term := p.raft.CurrentTerm()
 		leads := p.raft.State() == raft.Leader && p.raft.CurrentTerm() == term
 		if told != 0 && (!leads || term != told) {
-			if told = 0; time.Since(due) > p.cfg.Heartbeat/4 {
+			told = 0
+			if time.Since(due) > p.cfg.Heartbeat/4 {
 				resumed = time.Now()
 			}
 			p.Post(coordinator.Deposed{})
@@ -618,9 +606,9 @@ func (p *Plane) watchLeadership() {
 // a time: an owner that is slow is not told of each that it missed.
 func (p *Plane) tick() {
 	tick := func() {
-		if seats, index := p.configured.read(); index != p.votersAt {
+		if servers, index := p.configured.read(); index != p.votersAt {
 			p.votersAt = index
-			p.step(coordinator.VotersSeen{Servers: votersAfter(seats, change{})})
+			p.step(coordinator.VotersSeen{Servers: votersAfter(servers, change{})})
 		}
 		p.step(coordinator.Ticked{Wall: p.cfg.Wall().UnixMilli()})
 	}

@@ -153,7 +153,7 @@ func start(t *testing.T, s *server) {
 		VoterGrace:   300 * time.Millisecond,
 		ConfirmReady: func(context.Context, Server, uint64) bool { return true },
 		Answers:      func(context.Context, Server, uint64) bool { return true },
-		patience:     time.Minute, // a busy machine's disk does not hang
+		diskTimeout:  time.Minute, // a busy machine's disk does not hang
 	}
 	if s.change != nil {
 		cfg = s.change(cfg)
@@ -258,7 +258,7 @@ func testPlaneLife(t *testing.T) {
 	require.NoError(t, dead.Close())
 	died, alive := time.Now(), without(servers, dead)
 	c.commit(1, alive...)
-	eventually(t, "the spare takes the dead one's seat", func() bool {
+	eventually(t, "the spare replaces the dead voter", func() bool {
 		gone := Server{ID: dead.id, Address: dead.addr, Gone: time.Since(died)}
 		tell(append(knownAs(alive...), gone), alive...)
 		leader := leaderOf(alive)
@@ -400,9 +400,9 @@ func testForgottenServerComesBack(t *testing.T) {
 	c.commit(5, leader)
 	require.Equal(t, term, leader.Term(), "a forgotten server has ended the leader's term")
 	assert.Empty(t, lost.rec.log(), "it is told nothing")
-	seats, err := leader.seats()
+	configured, err := leader.latestServers()
 	require.NoError(t, err)
-	for _, s := range seats {
+	for _, s := range configured {
 		assert.NotEqual(t, lost.id, s.ID)
 	}
 

@@ -32,8 +32,8 @@ func (c cost) less(other cost) bool { return slices.Compare(c[:], other[:]) < 0 
 type voterSet []Server
 
 // knownVoters returns the known voters, except those that are about to lose their vote.
-func knownVoters(seats []seat, known map[sharding.Incarnation]Server, leaves func(Server) bool) (set voterSet) {
-	for _, s := range seats {
+func knownVoters(servers []raftServer, known map[sharding.Incarnation]Server, leaves func(Server) bool) (set voterSet) {
+	for _, s := range servers {
 		if k, isKnown := known[s.ID]; s.Voter && isKnown && !leaves(k) {
 			set = append(set, k)
 		}
@@ -119,13 +119,13 @@ func isExcluded(s Server) bool { return s.Excluded }
 
 // planSuccessors returns the voters to which a leader should hand over, because raft.voters excludes it and its
 // successor would take its vote away. It returns nil if the leader should stay.
-func planSuccessors(seats []seat, known []Server, leader sharding.Incarnation) (successors []seat) {
+func planSuccessors(servers []raftServer, known []Server, leader sharding.Incarnation) (successors []raftServer) {
 	byID := byServer(known)
 	if self := byID[leader]; !self.Excluded || !self.Registered {
 		return nil
 	}
 	replaceable := false
-	for _, s := range sorted(seats) {
+	for _, s := range sorted(servers) {
 		k := byID[s.ID]
 		healthy := k.Up && k.Registered && k.CutOff == 0 && !k.Ending && !k.Leaving
 		switch {

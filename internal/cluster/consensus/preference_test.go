@@ -14,8 +14,8 @@ import (
 
 // labelled is like inZones. A zone may be followed by "-" if require forbids one type there, by "!" if it forbids all,
 // and by "x" if raft.voters excludes the server.
-func labelled(voters int, labels ...string) (seats []seat, known []Server) {
-	seats, known = inZones(voters, labels...)
+func labelled(voters int, labels ...string) (servers []raftServer, known []Server) {
+	servers, known = inZones(voters, labels...)
 	for i, label := range labels {
 		k, mark := &known[i], label[1:]
 		k.Zone, k.Excluded, k.HoldsNothing = label[:1], mark == "x", mark == "!"
@@ -23,21 +23,21 @@ func labelled(voters int, labels ...string) (seats []seat, known []Server) {
 			k.Forbidden = 1
 		}
 	}
-	return seats, known
+	return servers, known
 }
 
 // settle makes changes and transfers until none is due. It returns the voters, and the fewest that there were.
-func settle(t *testing.T, seats []seat, known []Server) (voters []sharding.Incarnation, fewest int) {
-	leader, fewest := sid(1), len(votersAfter(seats, change{}))
-	for range 4 * len(seats) {
-		if c := planChange(seats, known, leader, time.Second); c.Op != noChange {
+func settle(t *testing.T, servers []raftServer, known []Server) (voters []sharding.Incarnation, fewest int) {
+	leader, fewest := sid(1), len(votersAfter(servers, change{}))
+	for range 4 * len(servers) {
+		if c := planChange(servers, known, leader, time.Second); c.Op != noChange {
 			require.NotEqual(t, leader, c.ID)
-			seats = c.apply(t, seats)
-			fewest = min(fewest, len(votersAfter(seats, change{})))
-		} else if next := planSuccessors(seats, known, leader); next != nil {
+			servers = c.apply(t, servers)
+			fewest = min(fewest, len(votersAfter(servers, change{})))
+		} else if next := planSuccessors(servers, known, leader); next != nil {
 			leader = next[0].ID
 		} else {
-			return votersAfter(seats, change{}), fewest
+			return votersAfter(servers, change{}), fewest
 		}
 	}
 	require.Fail(t, "the votes keep moving")
@@ -62,8 +62,8 @@ func TestVotersFollowRules(t *testing.T) {
 		},
 		"too few match": {5, []string{"ax", "bx", "cx", "ax", "bx", "c"}, []string{"ax", "bx", "c"}},
 	} {
-		seats, known := labelled(c.voters, c.labels...)
-		voters, _ := settle(t, seats, known)
+		servers, known := labelled(c.voters, c.labels...)
+		voters, _ := settle(t, servers, known)
 		var got []string
 		for _, id := range voters {
 			got = append(got, c.labels[id[0]-1])
@@ -77,9 +77,9 @@ func TestPreferencesKeepTheNumberOfVoters(t *testing.T) {
 	label := rapid.StringMatching(`[abc][-!x]?`)
 	rapid.Check(t, func(rt *rapid.T) {
 		labels := rapid.SliceOfN(label, 3, 9).Draw(rt, "labels")
-		seats, known := labelled(VotersFor(len(labels)), labels...)
+		servers, known := labelled(VotersFor(len(labels)), labels...)
 		matching := len(slices.DeleteFunc(slices.Clone(known), func(s Server) bool { return s.Excluded }))
-		voters, fewest := settle(t, seats, known)
+		voters, fewest := settle(t, servers, known)
 		want := VotersFor(max(matching, 3))
 		if matching == 0 {
 			want = VotersFor(len(labels))
@@ -91,21 +91,21 @@ func TestPreferencesKeepTheNumberOfVoters(t *testing.T) {
 }
 
 func TestAReplacementFollowsRules(t *testing.T) {
-	seats, known := labelled(3, "a", "b", "c", "c!", "cx", "c")
+	servers, known := labelled(3, "a", "b", "c", "c!", "cx", "c")
 	want := change{addVoter, sid(6), known[5].Address}
-	c, err := planRemoval(seats, known, sid(3), (&machines{known: known}).live())
+	c, err := planRemoval(servers, known, sid(3), (&machines{known: known}).live())
 	require.NoError(t, err)
 	require.Equal(t, want, c)
 
-	seats, known = labelled(3, "a", "b", "c", "cx")
+	servers, known = labelled(3, "a", "b", "c", "cx")
 	known[2].Up, known[2].Gone = false, time.Minute
-	require.Equal(t, change{addVoter, sid(4), known[3].Address}, planChange(seats, known, sid(1), time.Second),
+	require.Equal(t, change{addVoter, sid(4), known[3].Address}, planChange(servers, known, sid(1), time.Second),
 		"an excluded server is better than no third vote")
 }
 
 func TestAVoterThatEndsDoesNotWaitForAnExcludedSpare(t *testing.T) {
-	seats, known := labelled(5, "a", "b", "c", "a", "b", "cx")
+	servers, known := labelled(5, "a", "b", "c", "a", "b", "cx")
 	known[4].Ending = true
-	require.Zero(t, planChange(seats, known, sid(1), time.Second))
-	require.False(t, awaitsSpare(seats, known, sid(5), false))
+	require.Zero(t, planChange(servers, known, sid(1), time.Second))
+	require.False(t, awaitsSpare(servers, known, sid(5), false))
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// QuorumError refuses a change of the voters: raft goes by the new voters from the moment that they are in
-// the leader's log, and without a live majority of them the change could neither be committed nor taken back.
+// QuorumError refuses a change of the voters. raft uses the new voters as soon as they are in the leader's log, so
+// without a live majority of them the change could be neither committed nor undone.
 type QuorumError struct {
-	Server sharding.Incarnation   // whose seat was to change
+	Server sharding.Incarnation   // that was to be changed
 	Op     string                 // what was to be done to it
 	Voters int                    // that would be left
 	Silent []sharding.Incarnation // of those, who do not answer
@@ -25,9 +25,9 @@ func (e *QuorumError) Error() string {
 		"no quorum", e.Op, e.Server, e.Voters-len(e.Silent), e.Voters)
 }
 
-// votersAfter lists the voters once a change is made.
-func votersAfter(seats []seat, c change) (out []sharding.Incarnation) {
-	for _, s := range seats {
+// votersAfter returns the voters that the configuration has after a change.
+func votersAfter(servers []raftServer, c change) (out []sharding.Incarnation) {
+	for _, s := range servers {
 		if s.Voter && (s.ID != c.ID || c.Op != demoteVoter && c.Op != removeServer) {
 			out = append(out, s.ID)
 		}
@@ -38,10 +38,10 @@ func votersAfter(seats []seat, c change) (out []sharding.Incarnation) {
 	return out
 }
 
-// checkQuorum refuses a change after which no majority of the voters would be live, or which
-// no majority is there to commit. live is as raft's leader sees it; the leader itself is live.
-func checkQuorum(seats []seat, live map[sharding.Incarnation]bool, c change) error {
-	for _, voters := range [][]sharding.Incarnation{votersAfter(seats, c), votersAfter(seats, change{})} {
+// checkQuorum refuses a change unless a majority of the voters is live, both before and after it. live is the leader's
+// view, and includes the leader.
+func checkQuorum(servers []raftServer, live map[sharding.Incarnation]bool, c change) error {
+	for _, voters := range [][]sharding.Incarnation{votersAfter(servers, c), votersAfter(servers, change{})} {
 		silent := slices.DeleteFunc(slices.Clone(voters), func(id sharding.Incarnation) bool { return live[id] })
 		if 2*(len(voters)-len(silent)) <= len(voters) {
 			return &QuorumError{Server: c.ID, Op: c.Op.String(), Voters: len(voters), Silent: silent}
@@ -50,20 +50,21 @@ func checkQuorum(seats []seat, live map[sharding.Incarnation]bool, c change) err
 	return nil
 }
 
-// planRemoval gives the next change on the way to a configuration without a server, noChange once it has
-// none. Where the server is a live voter of an odd number a ready spare is made a voter first: those that are
-// left then bear as many losses as before. It is called again after that, and refuses with a QuorumError.
-func planRemoval(seats []seat, known []Server, id sharding.Incarnation, live map[sharding.Incarnation]bool) (change,
-	error) {
-	at := slices.IndexFunc(seats, func(s seat) bool { return s.ID == id })
+// planRemoval returns the next change that removes a server, or noChange once it is removed. If the server is a live
+// voter and the number of voters is odd and below MaxVoters, a ready spare is promoted first, so that the cluster
+// tolerates as many failures as before. The error is a QuorumError.
+func planRemoval(servers []raftServer, known []Server, id sharding.Incarnation, live map[sharding.Incarnation]bool,
+) (change, error) {
+	at := slices.IndexFunc(servers, func(s raftServer) bool { return s.ID == id })
 	if at < 0 {
 		return change{}, nil
 	}
 	c := change{Op: removeServer, ID: id}
-	if voters := len(votersAfter(seats, change{})); seats[at].Voter && live[id] && voters%2 == 1 && voters < MaxVoters {
+	voters := len(votersAfter(servers, change{}))
+	if servers[at].Voter && live[id] && voters%2 == 1 && voters < MaxVoters {
 		byID := byServer(known)
 		var spares []Server
-		for _, s := range sorted(seats) {
+		for _, s := range sorted(servers) {
 			isReady := func(k Server) bool { return k.ID == s.ID && k.Registered && k.isSpare() }
 			if !s.Voter && s.ID != id && live[s.ID] && slices.ContainsFunc(known, isReady) {
 				spare := byID[s.ID]
@@ -72,9 +73,9 @@ func planRemoval(seats []seat, known []Server, id sharding.Incarnation, live map
 			}
 		}
 		if len(spares) > 0 {
-			spare := knownVoters(seats, byID, func(s Server) bool { return s.ID == id }).bestSpare(spares, voters)
+			spare := knownVoters(servers, byID, func(s Server) bool { return s.ID == id }).bestSpare(spares, voters)
 			c = change{addVoter, spare.ID, spare.Address}
 		}
 	}
-	return c, checkQuorum(seats, live, c)
+	return c, checkQuorum(servers, live, c)
 }

@@ -13,10 +13,10 @@ import (
 )
 
 // apply makes a change as raft would.
-func (c change) apply(t *testing.T, seats []seat) (out []seat) {
+func (c change) apply(t *testing.T, configured []raftServer) (out []raftServer) {
 	t.Helper()
-	at := slices.IndexFunc(seats, func(s seat) bool { return s.ID == c.ID })
-	out = slices.Clone(seats)
+	at := slices.IndexFunc(configured, func(s raftServer) bool { return s.ID == c.ID })
+	out = slices.Clone(configured)
 	switch c.Op {
 	case addVoter:
 		require.GreaterOrEqual(t, at, 0, "a voter that was no spare")
@@ -34,8 +34,8 @@ func (c change) apply(t *testing.T, seats []seat) (out []seat) {
 }
 
 // quorum counts without the code under test.
-func quorum(seats []seat, live map[sharding.Incarnation]bool) (all, up int) {
-	for _, s := range seats {
+func quorum(configured []raftServer, live map[sharding.Incarnation]bool) (all, up int) {
+	for _, s := range configured {
 		if s.Voter {
 			all++
 			if live[s.ID] {
@@ -48,7 +48,7 @@ func quorum(seats []seat, live map[sharding.Incarnation]bool) (all, up int) {
 
 // Over every configuration of up to seven servers, of which any are dead, ended, or no voters, and any
 // one leaves or is forgotten: after each change that is allowed a majority of the voters is live if it
-// was before, also once the steward has made what it wants to; a removal that is refused would have
+// was before, also once the reconciler has made what it wants to; a removal that is refused would have
 // left none, and could not be helped by a spare. A dead server is never kept where there is a majority.
 func TestNoChangeCostsTheQuorum(t *testing.T) {
 	if testing.Short() {
@@ -68,7 +68,7 @@ func TestNoChangeCostsTheQuorum(t *testing.T) {
 	allowed, refused := 0, 0
 	var servers func(of []kind)
 	servers = func(of []kind) {
-		seats, known, live := []seat{voter(1)}, []Server{up(1)}, map[sharding.Incarnation]bool{leader: true}
+		configured, known, live := []raftServer{voter(1)}, []Server{up(1)}, map[sharding.Incarnation]bool{leader: true}
 		for i, k := range of {
 			s := up(byte(i + 2))
 			s.Up, s.Ready, s.Left = k.up, k.ready, k.ended
@@ -77,39 +77,40 @@ func TestNoChangeCostsTheQuorum(t *testing.T) {
 			}
 			live[s.ID] = k.up
 			known = append(known, s)
-			seats = append(seats, spareOf(byte(i+2)).withVote(k.voter))
+			configured = append(configured, spareOf(byte(i+2)).withVote(k.voter))
 		}
-		for i := range seats {
-			id := seats[i].ID
-			voters, alive := quorum(seats, live)
+		for i := range configured {
+			id := configured[i].ID
+			voters, alive := quorum(configured, live)
 			had := 2*alive > voters
-			now, done := seats, false
+			now, done := configured, false
 			for step := 0; !done; step++ {
-				require.Less(t, step, 3, "%v without %v", seats, id)
+				require.Less(t, step, 3, "%v without %v", configured, id)
 				c, err := planRemoval(now, known, id, live)
 				if e, ok := errors.AsType[*QuorumError](err); ok {
 					refused++
-					require.False(t, had && !live[id], "a dead server is kept: %v", seats)
+					require.False(t, had && !live[id], "a dead server is kept: %v", configured)
 					if had {
 						without := change{Op: removeServer, ID: id}.apply(t, now)
 						v, a := quorum(without, live)
-						require.LessOrEqual(t, 2*a, v, "refused for nothing: %v without %v", seats, id)
+						require.LessOrEqual(t, 2*a, v, "refused for nothing: %v without %v", configured, id)
 						require.Equal(t, v-a, len(e.Silent))
-						ready := slices.ContainsFunc(seats, func(s seat) bool {
+						ready := slices.ContainsFunc(configured, func(s raftServer) bool {
 							return !s.Voter && s.ID != id &&
 								known[s.ID[0]-1].Ready
 						})
-						require.True(t, !ready || voters >= MaxVoters, "a spare could vote: %v without %v", seats, id)
+						require.True(t, !ready || voters >= MaxVoters,
+							"a spare could vote: %v without %v", configured, id)
 					}
-					now = seats
+					now = configured
 					break
 				}
 				require.NoError(t, err)
-				require.True(t, had, "a change that cannot be committed: %v without %v", seats, id)
+				require.True(t, had, "a change that cannot be committed: %v without %v", configured, id)
 				allowed++
 				now = c.apply(t, now)
 				v, a := quorum(now, live)
-				require.Greater(t, 2*a, v, "%v without %v: %v costs the quorum", seats, id, c)
+				require.Greater(t, 2*a, v, "%v without %v: %v costs the quorum", configured, id, c)
 				require.True(t, c.Op != addVoter || v <= MaxVoters, "%d voters", v)
 				done = c.Op == removeServer
 			}
@@ -119,15 +120,16 @@ func TestNoChangeCostsTheQuorum(t *testing.T) {
 			still := slices.Clone(known)
 			still[slices.IndexFunc(known, func(s Server) bool { return s.ID == id })].Leaving = done
 			for step := 0; ; step++ {
-				require.Less(t, step, 20, "%v", seats)
+				require.Less(t, step, 20, "%v", configured)
 				c := planChange(now, still, leader, 10*time.Second)
 				if c.Op == noChange {
 					break
 				}
-				require.NoError(t, checkQuorum(now, live, c), "the steward plans what it may not do: %v in %v", c, now)
+				require.NoError(t, checkQuorum(now, live, c),
+					"the reconciler plans what it may not do: %v in %v", c, now)
 				now = c.apply(t, now)
 				v, a := quorum(now, live)
-				require.Greater(t, 2*a, v, "%v costs the quorum of %v", c, seats)
+				require.Greater(t, 2*a, v, "%v costs the quorum of %v", c, configured)
 			}
 		}
 		if len(of) < 6 {
@@ -150,9 +152,9 @@ func TestPlanRemoval(t *testing.T) {
 		}
 		return out
 	}
-	three := []seat{voter(1), voter(2), voter(3)}
+	three := []raftServer{voter(1), voter(2), voter(3)}
 	for name, c := range map[string]struct {
-		seats   []seat
+		servers []raftServer
 		spares  []byte // ready
 		live    map[sharding.Incarnation]bool
 		id      byte
@@ -183,13 +185,13 @@ func TestPlanRemoval(t *testing.T) {
 				Voters: 2,
 				Silent: []sharding.Incarnation{sid(3)},
 			}},
-		"the only voter": {[]seat{voter(1)}, nil, lives(1), 1, change{}, &QuorumError{
+		"the only voter": {[]raftServer{voter(1)}, nil, lives(1), 1, change{}, &QuorumError{
 			Server: sid(1),
 			Op:     "remove",
 		}},
-		"the only voter, with a spare": {[]seat{voter(1), spareOf(2)}, []byte{2}, lives(1, 2), 1,
+		"the only voter, with a spare": {[]raftServer{voter(1), spareOf(2)}, []byte{2}, lives(1, 2), 1,
 			change{addVoter, sid(2), "c"}, nil},
-		"then it": {[]seat{voter(1), voter(2)}, nil, lives(1, 2), 1, change{
+		"then it": {[]raftServer{voter(1), voter(2)}, nil, lives(1, 2), 1, change{
 			Op: removeServer,
 			ID: sid(1),
 		}, nil},
@@ -207,12 +209,12 @@ func TestPlanRemoval(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var known []Server
-			for _, s := range c.seats {
+			for _, s := range c.servers {
 				k := up(s.ID[0])
 				k.Up, k.Ready = c.live[s.ID], slices.Contains(c.spares, s.ID[0])
 				known = append(known, k)
 			}
-			got, err := planRemoval(c.seats, known, sid(c.id), c.live)
+			got, err := planRemoval(c.servers, known, sid(c.id), c.live)
 			if c.refused != nil {
 				e, ok := errors.AsType[*QuorumError](err)
 				require.True(t, ok, "%v", err)

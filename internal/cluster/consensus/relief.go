@@ -11,17 +11,16 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// A node that ends in order still votes. While it does, a spare can take its seat without a moment in which a vote
-// less is there, and the next node may end at once. So it asks the leader for that before it goes. Where no spare is
-// there it keeps its seat: it may come back.
+// A node still votes while it stops gracefully. A spare can replace it during that time without reducing the number of
+// live voters, and the next node may then stop at once. So the node asks the leader for that before it stops. Without
+// a spare it stays a voter, since it may come back.
 
-// relieveEvery is how often a spare that is not ready yet is looked at.
+// relieveEvery is how often Relieve checks a spare that is not ready yet.
 const relieveEvery = 100 * time.Millisecond
 
-// Relieve has a spare take the seat of a server that SetKnown has as Ending. It works on the leader alone:
-// ErrNotLeading. It returns once that is done or nobody is there who could do it, and waits until ctx ends for a spare
-// that is not ready. Who leads cannot give its own seat away: then the spare is brought in, and the next leader has to
-// be asked for the rest.
+// Relieve replaces a voter that SetKnown has as Ending with a spare. It returns ErrNotLeading unless this server
+// leads. It returns nil once the voter is replaced or there is no spare, and waits for one that is not ready until ctx
+// ends. The leader does not demote itself: it promotes the spare, and the next leader must be asked for the rest.
 func (p *Plane) Relieve(ctx context.Context, id sharding.Incarnation) error {
 	for {
 		if p.raft.State() != raft.Leader {
@@ -32,14 +31,14 @@ func (p *Plane) Relieve(ctx context.Context, id sharding.Incarnation) error {
 		if err != nil && !errors.Is(err, errOutdated) {
 			return err
 		}
-		seats, index := p.configured.read()
-		if index != before || changed && err == nil { // the steward makes changes too, and one may call for the next
+		servers, index := p.configured.read()
+		if index != before || changed && err == nil { // the reconciler makes changes too, and one may need another
 			continue
 		}
 		p.mu.Lock()
 		known := p.known
 		p.mu.Unlock()
-		if err == nil && !awaitsSpare(seats, known, id, id == p.cfg.Server) {
+		if err == nil && !awaitsSpare(servers, known, id, id == p.cfg.Server) {
 			return nil
 		}
 		select {
@@ -50,13 +49,13 @@ func (p *Plane) Relieve(ctx context.Context, id sharding.Incarnation) error {
 	}
 }
 
-// awaitsSpare says that a voter has its seat yet, and that there is a server that could take it once it is ready.
-func awaitsSpare(seats []seat, known []Server, id sharding.Incarnation, leads bool) bool {
-	voters := votersAfter(seats, change{})
+// awaitsSpare reports whether a server still votes, and another could replace it once it is ready.
+func awaitsSpare(servers []raftServer, known []Server, id sharding.Incarnation, leads bool) bool {
+	voters := votersAfter(servers, change{})
 	if !slices.Contains(voters, id) || leads && (len(voters)%2 == 0 || len(voters) >= MaxVoters) {
 		return false
 	}
-	staying := knownVoters(seats, byServer(known), func(s Server) bool { return s.ID == id || s.yields(0) })
+	staying := knownVoters(servers, byServer(known), func(s Server) bool { return s.ID == id || s.yields(0) })
 	return slices.ContainsFunc(known, func(k Server) bool {
 		return k.Up && k.Registered && !k.Ending && !k.Leaving && !slices.Contains(voters, k.ID) &&
 			(!k.Excluded || staying.matching() < minVoters)

@@ -15,10 +15,10 @@ import (
 // machines is a cluster whose machines end in order, come back and are replaced. Nothing runs: raft's changes are made
 // as planned.
 type machines struct {
-	t      interface{ Fatalf(string, ...any) }
-	seats  []seat
-	known  []Server
-	leader sharding.Incarnation
+	t       interface{ Fatalf(string, ...any) }
+	servers []raftServer
+	known   []Server
+	leader  sharding.Incarnation
 }
 
 func (m *machines) at(id sharding.Incarnation) *Server {
@@ -37,26 +37,26 @@ func (m *machines) live() map[sharding.Incarnation]bool {
 func (m *machines) settle() {
 	for step := 0; ; step++ {
 		if step > 40 {
-			m.t.Fatalf("it does not settle: %v of %v", m.seats, m.known)
+			m.t.Fatalf("it does not settle: %v of %v", m.servers, m.known)
 		}
-		c := planChange(m.seats, m.known, m.leader, 10*time.Second)
+		c := planChange(m.servers, m.known, m.leader, 10*time.Second)
 		if c.Op == noChange {
 			return
 		}
-		if err := checkQuorum(m.seats, m.live(), c); err != nil {
-			m.t.Fatalf("%v in %v: %v", c, m.seats, err)
+		if err := checkQuorum(m.servers, m.live(), c); err != nil {
+			m.t.Fatalf("%v in %v: %v", c, m.servers, err)
 		}
-		at := slices.IndexFunc(m.seats, func(s seat) bool { return s.ID == c.ID })
+		at := slices.IndexFunc(m.servers, func(s raftServer) bool { return s.ID == c.ID })
 		switch {
 		case at < 0:
-			m.seats = append(m.seats, seat{c.ID, c.Address, c.Op == addVoter})
+			m.servers = append(m.servers, raftServer{c.ID, c.Address, c.Op == addVoter})
 		case c.Op == removeServer:
-			m.seats = slices.Delete(m.seats, at, at+1)
+			m.servers = slices.Delete(m.servers, at, at+1)
 		case c.Op == demoteVoter:
-			m.seats[at].Voter = false
+			m.servers[at].Voter = false
 		default:
-			m.seats[at].Address = c.Address
-			m.seats[at].Voter = m.seats[at].Voter || c.Op == addVoter
+			m.servers[at].Address = c.Address
+			m.servers[at].Voter = m.servers[at].Voter || c.Op == addVoter
 		}
 	}
 }
@@ -64,7 +64,7 @@ func (m *machines) settle() {
 // elect lets another live voter lead, as a handover or an election does.
 func (m *machines) elect(but sharding.Incarnation) {
 	live := m.live()
-	for _, s := range m.seats {
+	for _, s := range m.servers {
 		if s.Voter && live[s.ID] && s.ID != but {
 			m.leader = s.ID
 			return
@@ -93,7 +93,7 @@ func (m *machines) end(id sharding.Incarnation) {
 // machines needs to be left.
 func TestMachinesAreReplacedOneByOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		m := &machines{t: t, seats: []seat{voter(1)}, known: []Server{up(1)}, leader: sid(1)}
+		m := &machines{t: t, servers: []raftServer{voter(1)}, known: []Server{up(1)}, leader: sid(1)}
 		next := byte(2)
 		for range rapid.IntRange(1, 60).Draw(t, "events") {
 			var ups, away []sharding.Incarnation
@@ -104,7 +104,7 @@ func TestMachinesAreReplacedOneByOne(t *testing.T) {
 					away = append(away, k.ID)
 				}
 			}
-			voters, _ := quorum(m.seats, m.live())
+			voters, _ := quorum(m.servers, m.live())
 			switch what := rapid.SampledFrom([]string{"join", "end", "end", "return", "time"}).Draw(t, "event"); {
 			case what == "join" && next < 200:
 				s := up(next)
@@ -125,20 +125,20 @@ func TestMachinesAreReplacedOneByOne(t *testing.T) {
 				}
 			}
 			m.settle()
-			all, alive := quorum(m.seats, m.live())
+			all, alive := quorum(m.servers, m.live())
 			if 2*alive <= all || all > MaxVoters {
-				t.Fatalf("%d of %d voters are live: %v of %v", alive, all, m.seats, m.known)
+				t.Fatalf("%d of %d voters are live: %v of %v", alive, all, m.servers, m.known)
 			}
 		}
 	})
 }
 
 // Three machines are replaced, one after the other, the old one ending before the new one is there or after it. None
-// of the first has a seat in the end.
+// of the first is in the configuration in the end.
 func TestNoneOfTheFirstIsLeft(t *testing.T) {
 	for _, newFirst := range []bool{true, false} {
 		m := &machines{t: t, leader: sid(1)}
-		m.seats, m.known = cast(t, "1 2 3")
+		m.servers, m.known = cast(t, "1 2 3")
 		for n := byte(1); n <= 3; n++ {
 			if !newFirst {
 				m.end(sid(n))
@@ -150,9 +150,9 @@ func TestNoneOfTheFirstIsLeft(t *testing.T) {
 			if newFirst {
 				m.end(sid(n))
 			}
-			all, alive := quorum(m.seats, m.live())
+			all, alive := quorum(m.servers, m.live())
 			assert.Equal(t, 3, all)
-			assert.Equal(t, 3, alive, "%v", m.seats)
+			assert.Equal(t, 3, alive, "%v", m.servers)
 		}
 		for i := range m.known {
 			if !m.known[i].Up {
@@ -160,6 +160,6 @@ func TestNoneOfTheFirstIsLeft(t *testing.T) {
 			}
 		}
 		m.settle()
-		assert.Len(t, m.seats, 3, "the first ones are let go of")
+		assert.Len(t, m.servers, 3, "the first ones are let go of")
 	}
 }

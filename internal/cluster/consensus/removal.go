@@ -13,17 +13,17 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// ErrNotLeading says that another server has to do it: this one does not lead, or leads no more.
+// ErrNotLeading means that this server is not the leader, so another one must do the work.
 var ErrNotLeading = errors.New("this raft server does not lead")
 
-// ErrInDoubt says that a change was on its way into raft's log when leadership ended: it may be committed yet.
+// ErrInDoubt means that leadership ended while a change was being proposed. The change may still commit.
 var ErrInDoubt = errors.New("it may have been done")
 
 // Remove takes a server out of raft's configuration: leave and forget. It works only on the leader. Asked to
 // remove itself, that tries to transfer leadership and returns ErrNotLeading. A removal that would leave no quorum is a
 // QuorumError, and changes nothing. A retry after any other error is harmless.
 func (p *Plane) Remove(ctx context.Context, id sharding.Incarnation) error {
-	done, err := p.takeTurn(ctx)
+	done, err := p.lockConfiguration(ctx)
 	if err != nil {
 		return err
 	}
@@ -35,18 +35,19 @@ func (p *Plane) Remove(ctx context.Context, id sharding.Incarnation) error {
 		if err := p.Fault(); err != nil { // see adjust
 			return fmt.Errorf("raft server %s cannot be removed: %w", id, err)
 		}
-		seats, known, index, err := p.look()
+		servers, known, index, err := p.readMembership()
 		if errors.Is(err, errOutdated) {
 			return fmt.Errorf("%w: %w", ErrNotLeading, err)
 		} else if err != nil {
 			return err
 		}
-		live := p.probe(ctx, seats, known)
-		c, err := planRemoval(seats, known, id, live)
+		live := p.probe(ctx, servers, known)
+		c, err := planRemoval(servers, known, id, live)
 		if err != nil || c.Op == noChange {
 			return err
 		}
-		successors := slices.DeleteFunc(stayingVoters(seats, known, id), func(s seat) bool { return !live[s.ID] })
+		successors := slices.DeleteFunc(stayingVoters(servers, known, id),
+			func(s raftServer) bool { return !live[s.ID] })
 		if id == p.cfg.Server && len(successors) > 0 {
 			if err := p.transferTo(successors...); err == nil {
 				return ErrNotLeading
@@ -65,57 +66,57 @@ func (p *Plane) Remove(ctx context.Context, id sharding.Incarnation) error {
 
 // stayingVoters returns the voters that may lead after one that leaves. Two that leave would otherwise hand leadership
 // to each other, and neither would be removed.
-func stayingVoters(seats []seat, known []Server, leaving sharding.Incarnation) []seat {
+func stayingVoters(servers []raftServer, known []Server, leaving sharding.Incarnation) []raftServer {
 	byID := byServer(known)
-	return slices.DeleteFunc(slices.Clone(seats), func(s seat) bool {
+	return slices.DeleteFunc(slices.Clone(servers), func(s raftServer) bool {
 		k := byID[s.ID]
 		return !s.Voter || s.ID == leaving || !k.Up || k.Ending || k.Leaving
 	})
 }
 
-// takeTurn waits until nobody else changes raft's configuration: a plan holds
-// for the configuration that it was made for. done lets others go on.
-func (p *Plane) takeTurn(ctx context.Context) (done func(), err error) {
+// lockConfiguration waits until no other goroutine changes raft's configuration, because a plan is valid only for the
+// configuration that it was made for. done releases the lock.
+func (p *Plane) lockConfiguration(ctx context.Context) (done func(), err error) {
 	select {
-	case p.turn <- struct{}{}:
-		return func() { <-p.turn }, nil
+	case p.configLock <- struct{}{}:
+		return func() { <-p.configLock }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// look gives raft's newest committed configuration with its index, and the servers that membership knows; of the
-// spares among them, whether they are ready. Seats whose servers membership does not know are known as absent.
-func (p *Plane) look() (seats []seat, known []Server, index uint64, err error) {
-	seats, index = p.configured.read()
+// readMembership returns raft's newest committed configuration, its index, and the known servers with Ready filled in.
+// It adds the configured servers that membership does not know to known, as down.
+func (p *Plane) readMembership() (servers []raftServer, known []Server, index uint64, err error) {
+	servers, index = p.configured.read()
 	if index == 0 {
 		return nil, nil, 0, fmt.Errorf("%w: none is committed yet", errOutdated)
 	}
 	// Raft refuses a change that was planned for an old configuration. Nobody would refuse the finding that no change
 	// is due. A new leader has an old configuration here until it has applied its predecessor's entries.
-	if latest, err := p.seats(); err != nil {
+	if latest, err := p.latestServers(); err != nil {
 		return nil, nil, 0, err
-	} else if !slices.Equal(seats, latest) {
+	} else if !slices.Equal(servers, latest) {
 		return nil, nil, 0, fmt.Errorf("%w: the newest one is not applied yet", errOutdated)
 	}
 	p.mu.Lock()
 	known = append([]Server(nil), p.known...)
 	p.mu.Unlock()
 	for i := range known {
-		known[i].Ready = known[i].Up && !known[i].Ending && isSpare(seats, known[i].ID) && p.ready(known[i])
+		known[i].Ready = known[i].Up && !known[i].Ending && isSpare(servers, known[i].ID) && p.isReady(known[i])
 	}
-	return seats, append(known, p.absent.look(seats, known, p.cfg.Server, p.raft.CurrentTerm())...), index, nil
+	return servers, append(known, p.absent.update(servers, known, p.cfg.Server, p.raft.CurrentTerm())...), index, nil
 }
 
-// absent is since when the leader of a term has missed servers of raft's configuration among the members. Gossip
-// forgets who is gone, and a node that has just started has never heard of those that went before: their seats would
-// stay theirs for ever.
+// absent records since when servers of raft's configuration have been missing from membership, in one term. Gossip
+// forgets nodes that are gone, and a node that has just started has never heard of them. Without this record, their
+// servers would stay in the configuration forever.
 type absent struct {
 	term  uint64
 	since map[sharding.Incarnation]time.Time
 }
 
-func (a *absent) look(seats []seat, known []Server, self sharding.Incarnation, term uint64) (out []Server) {
+func (a *absent) update(servers []raftServer, known []Server, self sharding.Incarnation, term uint64) (out []Server) {
 	has := func(id sharding.Incarnation) bool {
 		return slices.ContainsFunc(known, func(k Server) bool { return k.ID == id })
 	}
@@ -125,7 +126,7 @@ func (a *absent) look(seats []seat, known []Server, self sharding.Incarnation, t
 	if !has(self) {
 		return nil
 	}
-	for _, s := range seats {
+	for _, s := range servers {
 		if has(s.ID) {
 			delete(a.since, s.ID)
 			continue
@@ -138,19 +139,19 @@ func (a *absent) look(seats []seat, known []Server, self sharding.Incarnation, t
 	return out
 }
 
-// probePatience is how long a server may take to answer before it counts as dead.
-const probePatience = 3 * time.Second
+// probeTimeout is how long a server may take to answer before it counts as dead.
+const probeTimeout = 3 * time.Second
 
-// probe finds out which of the seated servers are live: those that membership has as up, that answer now, and that
-// have the committed log. A voter that lags may have a disk that hangs, and before v0.9.0 it would not vote for a
-// server that it does not know as a voter.
-func (p *Plane) probe(ctx context.Context, seats []seat, known []Server) map[sharding.Incarnation]bool {
-	ctx, cancel := context.WithTimeout(ctx, probePatience)
+// probe returns the configured servers that are live: membership has them as up, they answer now, and they have the
+// committed log. A voter that lags may have a disk that hangs, and before v0.9.0 it would not vote for a server that
+// it does not know as a voter.
+func (p *Plane) probe(ctx context.Context, servers []raftServer, known []Server) map[sharding.Incarnation]bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	live, committed := map[sharding.Incarnation]bool{p.cfg.Server: true}, p.raft.CommitIndex()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for _, s := range seats {
+	for _, s := range servers {
 		for _, k := range known {
 			if k.ID != s.ID || k.ID == p.cfg.Server || !k.Up || !k.Registered {
 				continue
@@ -176,13 +177,13 @@ func (p *Plane) change(ctx context.Context, c change, index uint64) error {
 	switch {
 	case !proposed:
 	case c.Op == addNonvoter:
-		err = awaitFuture(ctx, p.raft.AddNonvoter(id, addr, index, patience))
+		err = awaitFuture(ctx, p.raft.AddNonvoter(id, addr, index, enqueueTimeout))
 	case c.Op == addVoter:
-		err = awaitFuture(ctx, p.raft.AddVoter(id, addr, index, patience))
+		err = awaitFuture(ctx, p.raft.AddVoter(id, addr, index, enqueueTimeout))
 	case c.Op == demoteVoter:
-		err = awaitFuture(ctx, p.raft.DemoteVoter(id, index, patience))
+		err = awaitFuture(ctx, p.raft.DemoteVoter(id, index, enqueueTimeout))
 	default:
-		err = awaitFuture(ctx, p.raft.RemoveServer(id, index, patience))
+		err = awaitFuture(ctx, p.raft.RemoveServer(id, index, enqueueTimeout))
 	}
 	if proposed && (errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrRaftShutdown) ||
 		ctx.Err() != nil) {

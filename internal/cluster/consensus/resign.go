@@ -45,19 +45,19 @@ func (p resigningPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.A
 // resign does nothing unless one of the successors votes.
 func (p *Plane) resign(c coordinator.TransferLeadership) {
 	term := p.raft.CurrentTerm()
-	seats, err := p.seats()
+	servers, err := p.latestServers()
 	if err != nil || !p.leadsIn(term) {
 		return
 	}
-	successors := slices.DeleteFunc(slices.Clone(seats), func(s seat) bool {
+	successors := slices.DeleteFunc(slices.Clone(servers), func(s raftServer) bool {
 		return !s.Voter || s.ID == p.cfg.Server || len(c.To) > 0 && !slices.Contains(c.To, s.ID)
 	})
 	// An election that needs the vote of a slow server may time out again and again.
-	majority := 2*len(successors) > len(votersAfter(seats, change{}))
+	majority := 2*len(successors) > len(votersAfter(servers, change{}))
 	if len(successors) == 0 || c.Optional && !majority {
 		return
 	}
-	slices.SortStableFunc(successors, func(a, b seat) int {
+	slices.SortStableFunc(successors, func(a, b raftServer) int {
 		return slices.Index(c.To, a.ID) - slices.Index(c.To, b.ID)
 	})
 	p.cfg.Logger.Warn("this node gives up leadership", "reason", c.Why, "to", successors[0].Address)

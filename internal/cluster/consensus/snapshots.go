@@ -49,7 +49,7 @@ func (s *snapshots) remove(name string) error {
 	return err
 }
 
-// covered gives the index up to which the newest snapshot holds what the log holds; 0: there is none.
+// covered returns the index up to which the newest snapshot holds what the log holds; 0: there is none.
 func (s *snapshots) covered() (uint64, error) {
 	list, err := s.List()
 	var index uint64

@@ -19,7 +19,7 @@ import (
 //
 // An append that the disk refuses is an error for raft: a leader steps down and a follower acknowledges nothing. The
 // log is as it was before, and takes the next append once there is room (see disk.go). An append that the disk does
-// not answer is given up after faults.patience, with the same effect. If it succeeds later all the same, its entries
+// not answer is given up after faults.timeout, with the same effect. If it succeeds later all the same, its entries
 // are taken back before anything else is written: raft does not know of them.
 //
 // A follower whose last entries differ from the leader's deletes them and appends the leader's. Once the deletion is
@@ -36,17 +36,17 @@ type store struct {
 	faults *faults
 	fatal  func(error)
 	live   atomic.Bool // raft runs: before, an error ends the start
-	// covered gives the index up to which a snapshot holds what the log holds; 0: there is none.
+	// covered returns the index up to which a snapshot holds what the log holds; 0: there is none.
 	covered func() (uint64, error)
-	// committed gives the newest entry that raft has seen committed since it started.
+	// committed returns the newest entry that raft has seen committed since it started.
 	committed   func() uint64
 	beforeWrite func() // see Config
 
 	writing iolock.Mutex   // held to change the log
 	late    atomic.Bool    // an append that raft has given up still runs
 	busy    sync.WaitGroup // writes that have begun, those that raft has given up included
-	// cut is where a deletion began that took the log's end with it, until the append that follows it begins; 0: none.
-	cut atomic.Uint64
+	// truncatedFrom is the first index of a deletion of the log's end, until the next append begins; 0: none.
+	truncatedFrom atomic.Uint64
 }
 
 // retryEvery is how often a write is tried that raft does not survive the failure of.
@@ -59,10 +59,10 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 		return nil
 	case !s.live.Load():
 		return s.append(logs)
-	case s.cut.Swap(0) != logs[0].Index:
-		return s.offer(logs)
+	case s.truncatedFrom.Swap(0) != logs[0].Index:
+		return s.appendWithTimeout(logs)
 	}
-	s.insist(logFault, func() error {
+	s.retryUntilWritten(logFault, func() error {
 		s.writing.Lock()
 		defer s.writing.Unlock()
 		return s.append(logs)
@@ -73,15 +73,15 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 // StoreLog is StoreLogs of one entry.
 func (s *store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// An append that may be given up is decided once, by whoever comes first: the disk or raft's patience.
+// The outcome of an append with a timeout is decided once, by the disk or the timer, whichever comes first.
 const (
 	undecided int32 = iota
 	stored
 	givenUp
 )
 
-// offer appends entries if the disk takes them in time.
-func (s *store) offer(logs []*raft.Log) error {
+// appendWithTimeout appends entries, or fails if the disk does not finish in time.
+func (s *store) appendWithTimeout(logs []*raft.Log) error {
 	if s.late.Load() {
 		return s.faults.noAnswer()
 	}
@@ -94,11 +94,11 @@ func (s *store) offer(logs []*raft.Log) error {
 		}
 		err := s.append(logs)
 		if err == nil && !outcome.CompareAndSwap(undecided, stored) {
-			s.takeBack(logs[0].Index)
+			s.undoAppend(logs[0].Index)
 		}
 		return err
 	})
-	late := time.NewTimer(s.faults.patience)
+	late := time.NewTimer(s.faults.timeout)
 	defer late.Stop()
 	select {
 	case err := <-done:
@@ -118,9 +118,9 @@ func (s *store) offer(logs []*raft.Log) error {
 	return err
 }
 
-// takeBack deletes entries that were appended after raft had given them up. s.writing is held, so that no other change
+// undoAppend deletes entries whose append succeeded after its timeout. s.writing is held, so that no other change
 // comes first.
-func (s *store) takeBack(from uint64) {
+func (s *store) undoAppend(from uint64) {
 	for {
 		last, err := s.WAL.LastIndex()
 		if err == nil {
@@ -180,9 +180,9 @@ func (s *store) DeleteRange(from, to uint64) error {
 	if !s.live.Load() {
 		return s.WAL.DeleteRange(from, to)
 	}
-	if err := s.replaces(from, to); err != nil {
+	if err := s.checkDeletion(from, to); err != nil {
 		s.fatal(err)
-		s.leave()
+		s.exitGoroutine()
 	}
 	err := s.faults.await(logFault, s.begin(func() error {
 		s.writing.Lock()
@@ -192,19 +192,19 @@ func (s *store) DeleteRange(from, to uint64) error {
 			err = s.WAL.DeleteRange(from, to)
 		}
 		if err == nil && from <= last && last <= to {
-			s.cut.Store(from)
+			s.truncatedFrom.Store(from)
 		}
 		return err
 	}))
 	if errors.Is(err, errClosing) {
-		s.leave()
+		s.exitGoroutine()
 	}
 	return s.faults.note(logFault, err)
 }
 
-// replaces says whether a deletion makes room for other entries in the place of committed ones. One that begins with
-// the log's first entry follows a snapshot.
-func (s *store) replaces(from, to uint64) error {
+// checkDeletion returns an error if a deletion would replace committed entries. One that begins at the log's first
+// entry follows a snapshot, and is allowed.
+func (s *store) checkDeletion(from, to uint64) error {
 	first, err := s.WAL.FirstIndex()
 	last, err2 := s.WAL.LastIndex()
 	committed := s.committed()
@@ -226,7 +226,7 @@ func (s *store) GetLog(index uint64, log *raft.Log) error {
 		return err
 	}
 	s.fatal(fmt.Errorf("entry %d of the raft log cannot be read: %w; %s", index, err, restoreHint))
-	s.leave()
+	s.exitGoroutine()
 	return err
 }
 
@@ -235,7 +235,7 @@ func (s *store) Set(key, value []byte) error {
 	if !s.live.Load() {
 		return s.WAL.Set(key, value)
 	}
-	s.insist(voteFault, func() error { return s.WAL.Set(key, value) })
+	s.retryUntilWritten(voteFault, func() error { return s.WAL.Set(key, value) })
 	return nil
 }
 
@@ -247,7 +247,7 @@ func (s *store) SetUint64(key []byte, value uint64) error {
 	if !s.live.Load() {
 		return s.WAL.SetUint64(key, value)
 	}
-	s.insist(voteFault, func() error { return s.WAL.SetUint64(key, value) })
+	s.retryUntilWritten(voteFault, func() error { return s.WAL.SetUint64(key, value) })
 	return nil
 }
 
@@ -263,8 +263,8 @@ func (s *store) begin(write func() error) <-chan error {
 	})
 }
 
-// insist repeats a write until it succeeds.
-func (s *store) insist(k faultKind, write func() error) {
+// retryUntilWritten repeats a write until it succeeds.
+func (s *store) retryUntilWritten(k faultKind, write func() error) {
 	for {
 		err := s.faults.await(k, s.begin(write))
 		if err == nil {
@@ -272,19 +272,19 @@ func (s *store) insist(k faultKind, write func() error) {
 			return
 		}
 		if errors.Is(err, errClosing) {
-			s.leave()
+			s.exitGoroutine()
 		}
 		select {
 		case <-s.faults.closing:
-			s.leave()
+			s.exitGoroutine()
 		case <-time.After(retryEvery):
 		}
 	}
 }
 
-// leave keeps a goroutine of raft's from going on after what it would panic over, or be wrong about. It ends with
-// raft.
-func (s *store) leave() {
+// exitGoroutine blocks one of raft's goroutines until raft shuts down, and then ends it. It follows an error that raft
+// would panic on, or mishandle.
+func (s *store) exitGoroutine() {
 	<-s.faults.closing
 	runtime.Goexit()
 }

@@ -31,8 +31,8 @@ func (p *Plane) SuspectLeader() {
 	}
 	go func() {
 		defer p.election.hurried.Store(false)
-		seats, _ := p.configured.read()
-		turn := slices.Index(votersAfter(seats, change{}), p.cfg.Server)
+		servers, _ := p.configured.read()
+		turn := slices.Index(votersAfter(servers, change{}), p.cfg.Server)
 		base, contact := p.election.base, p.raft.LastContact()
 		delay := max(time.Until(contact.Add(base/2)), 0) + time.Duration(turn)*base/turnsPerTimeout
 		if turn >= 0 && wait.For(p.ctx, delay) == nil && p.raft.LastContact().Equal(contact) {

@@ -35,13 +35,13 @@ type transfers struct {
 }
 
 // begin starts a transfer, and returns those of the voters that it may go to.
-func (t *transfers) begin(term uint64, voters []seat) ([]seat, error) {
+func (t *transfers) begin(term uint64, voters []raftServer) ([]raftServer, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.running {
 		return nil, raft.ErrLeadershipTransferInProgress
 	}
-	ready := slices.DeleteFunc(slices.Clone(voters), func(s seat) bool {
+	ready := slices.DeleteFunc(slices.Clone(voters), func(s raftServer) bool {
 		return term == t.term && t.pending[raft.ServerID(s.ID.String())] > 0
 	})
 	if len(ready) == 0 {
@@ -52,7 +52,7 @@ func (t *transfers) begin(term uint64, voters []seat) ([]seat, error) {
 }
 
 // end records Raft's answer to a transfer, which went to one of the targets.
-func (t *transfers) end(term uint64, targets []seat, err error) {
+func (t *transfers) end(term uint64, targets []raftServer, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.running = false
@@ -113,11 +113,13 @@ func (t addressed) TimeoutNow(id raft.ServerID, a raft.ServerAddress, q *raft.Ti
 
 // TransferLeadership hands leadership to another voter, if there is one that has caught up.
 func (p *Plane) TransferLeadership(ctx context.Context) error {
-	seats, err := p.seats()
+	servers, err := p.latestServers()
 	if err != nil {
 		return err
 	}
-	others := slices.DeleteFunc(slices.Clone(seats), func(s seat) bool { return !s.Voter || s.ID == p.cfg.Server })
+	others := slices.DeleteFunc(slices.Clone(servers), func(s raftServer) bool {
+		return !s.Voter || s.ID == p.cfg.Server
+	})
 	if len(others) == 0 {
 		return errors.New("there is no other voter")
 	}
@@ -125,14 +127,14 @@ func (p *Plane) TransferLeadership(ctx context.Context) error {
 }
 
 // transferTo hands leadership to the first of some voters that a transfer may go to.
-func (p *Plane) transferTo(voters ...seat) error {
+func (p *Plane) transferTo(voters ...raftServer) error {
 	ctx, cancel := context.WithTimeout(p.ctx, 2*p.cfg.Heartbeat)
 	defer cancel()
 	return p.transfer(ctx, voters, false)
 }
 
 // transfer hands leadership to one of the voters. If they are all the others, Raft may pick the most advanced one.
-func (p *Plane) transfer(ctx context.Context, voters []seat, all bool) error {
+func (p *Plane) transfer(ctx context.Context, voters []raftServer, all bool) error {
 	targets, err := p.transfers.begin(p.raft.CurrentTerm(), voters)
 	if err != nil {
 		return err

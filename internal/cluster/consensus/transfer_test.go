@@ -82,14 +82,14 @@ func testFailedTransfersDoNotBlockEntries(t *testing.T) {
 	defer end()
 	for range 3 {
 		require.Eventually(t, acceptsEntries(leader), 5*time.Second, 10*time.Millisecond)
-		require.Error(t, leader.transferTo(seat{ID: target.id, Address: target.addr}))
+		require.Error(t, leader.transferTo(raftServer{ID: target.id, Address: target.addr}))
 	}
 	require.Eventually(t, acceptsEntries(leader), 5*time.Second, 10*time.Millisecond)
 
 	end()
 	eventually(t, "the voter leads", func() bool {
 		if l := leaderOf(servers); l != nil && l != target {
-			_ = l.transferTo(seat{ID: target.id, Address: target.addr})
+			_ = l.transferTo(raftServer{ID: target.id, Address: target.addr})
 		}
 		return target.rec.leads()
 	})

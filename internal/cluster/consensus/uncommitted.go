@@ -73,7 +73,7 @@ func (p withholdingPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft
 // testAppend appends an empty entry. It does not wait for the commit, which may need the change that follows.
 func (p *Plane) testAppend(ctx context.Context) error {
 	last := p.raft.LastIndex()
-	done := begin(func() error { return awaitFuture(p.ctx, p.raft.Barrier(patience)) })
+	done := begin(func() error { return awaitFuture(p.ctx, p.raft.Barrier(enqueueTimeout)) })
 	for p.raft.LastIndex() == last {
 		select {
 		case err := <-done:

@@ -47,7 +47,7 @@ func testLeaderDiesWhileItTakesAVote(t *testing.T, op changeOp) {
 	start(t, fourth)
 	c := &committer{t: t}
 	leader := c.commitOnAll(old...)
-	done, err := leader.takeTurn(t.Context())
+	done, err := leader.lockConfiguration(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, leader.Plane.change(t.Context(), change{addVoter, fourth.id, fourth.addr}, 0))
 	c.commitOnAll(append(slices.Clone(old), fourth)...)
@@ -124,7 +124,7 @@ func testUnwrittenConfiguration(t *testing.T, exits bool) {
 	var writes [3]atomic.Int32 // until one hangs
 	fatal := make(chan error, 1)
 	servers := threeVoters(t, func(i int, c Config) Config {
-		c.Heartbeat, c.patience, c.Fatal = calm, 3*time.Second, func(err error) { fatal <- err }
+		c.Heartbeat, c.diskTimeout, c.Fatal = calm, 3*time.Second, func(err error) { fatal <- err }
 		c.BeforeWrite = func() {
 			if writes[i].Add(-1) == 0 {
 				<-time.After(5 * time.Second)
@@ -195,8 +195,8 @@ func testLeaderSkipsADeadSuccessor(t *testing.T) {
 	tell(knownAs(servers...), servers...)
 	eventually(t, "five voters", func() bool { return voterCount(servers[0]) == 5 })
 	leader := (&committer{t: t}).commitOnAll(servers...)
-	seats, _ := leader.configured.read()
-	first := stayingVoters(seats, knownAs(servers...), leader.id)[0].ID
+	configured, _ := leader.configured.read()
+	first := stayingVoters(configured, knownAs(servers...), leader.id)[0].ID
 	dead.Store(servers[slices.IndexFunc(servers, func(s *server) bool { return s.id == first })])
 	require.NoError(t, dead.Load().Close())
 

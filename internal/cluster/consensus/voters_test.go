@@ -18,8 +18,10 @@ func up(n byte) Server {
 	return Server{ID: sid(n), Address: string('a' + rune(n)), Up: true, Registered: true, Ready: true}
 }
 
-func voter(n byte) seat   { return seat{ID: sid(n), Address: string('a' + rune(n)), Voter: true} }
-func spareOf(n byte) seat { return seat{ID: sid(n), Address: string('a' + rune(n))} }
+func voter(n byte) raftServer {
+	return raftServer{ID: sid(n), Address: string('a' + rune(n)), Voter: true}
+}
+func spareOf(n byte) raftServer { return raftServer{ID: sid(n), Address: string('a' + rune(n))} }
 
 // An odd number of voters, at most five; one that is dead, has ended or is about to is replaced where a spare exists.
 func TestPlanChange(t *testing.T) {
@@ -27,22 +29,24 @@ func TestPlanChange(t *testing.T) {
 	at := func(n byte, address string) Server {
 		return Server{ID: sid(n), Address: address, Up: true, Registered: true}
 	}
-	three := []seat{voter(1), voter(2), voter(3)}
+	three := []raftServer{voter(1), voter(2), voter(3)}
 	for name, c := range map[string]struct {
-		seats []seat
-		known []Server
-		want  change
+		servers []raftServer
+		known   []Server
+		want    change
 	}{
-		"alone":               {[]seat{voter(1)}, []Server{up(1)}, change{}},
-		"a new server enters": {[]seat{voter(1)}, []Server{up(1), up(2)}, change{addNonvoter, sid(2), "c"}},
-		"a stranger does not": {[]seat{voter(1)}, []Server{up(1), {ID: sid(2), Address: "c", Up: true}}, change{}},
-		"a stranger takes no seat over": {
-			[]seat{voter(1), voter(2), voter(3)},
+		"alone":               {[]raftServer{voter(1)}, []Server{up(1)}, change{}},
+		"a new server enters": {[]raftServer{voter(1)}, []Server{up(1), up(2)}, change{addNonvoter, sid(2), "c"}},
+		"a stranger does not": {
+			[]raftServer{voter(1)}, []Server{up(1), {ID: sid(2), Address: "c", Up: true}}, change{},
+		},
+		"a stranger replaces no server": {
+			[]raftServer{voter(1), voter(2), voter(3)},
 			[]Server{up(1), up(2), up(3), {ID: sid(2), Address: "evil", Up: true}},
 			change{},
 		},
 		"nor a dead one's": {
-			[]seat{voter(1), voter(2), voter(3)},
+			[]raftServer{voter(1), voter(2), voter(3)},
 			[]Server{up(1), {ID: sid(2), Address: "evil", Up: true}, up(3)},
 			change{},
 		},
@@ -52,12 +56,12 @@ func TestPlanChange(t *testing.T) {
 			change{addVoter, sid(2), nowhereOf(sid(2))},
 		},
 		"and then enters": {
-			[]seat{voter(1), {sid(2), nowhereOf(sid(2)), true}, voter(3)},
+			[]raftServer{voter(1), {sid(2), nowhereOf(sid(2)), true}, voter(3)},
 			[]Server{up(1), failed(2), up(3), at(9, "c")},
 			change{addNonvoter, sid(9), "c"},
 		},
 		"nobody takes the leader's": {
-			[]seat{voter(1)},
+			[]raftServer{voter(1)},
 			[]Server{up(1), {ID: sid(9), Address: "b", Up: true, Registered: true}},
 			change{},
 		},
@@ -66,84 +70,84 @@ func TestPlanChange(t *testing.T) {
 			[]Server{up(1), at(2, "d"), at(3, "c")},
 			change{addVoter, sid(3), nowhereOf(sid(3))},
 		},
-		"the leader moves too": {[]seat{{sid(1), "old", true}}, []Server{up(1)}, change{addVoter, sid(1), "b"}},
+		"the leader moves too": {[]raftServer{{sid(1), "old", true}}, []Server{up(1)}, change{addVoter, sid(1), "b"}},
 		"nor that of one who is there": {
-			[]seat{voter(1), voter(2), voter(3)},
+			[]raftServer{voter(1), voter(2), voter(3)},
 			[]Server{up(1), up(2), up(3), {ID: sid(9), Address: "c", Up: true, Registered: true}},
 			change{},
 		},
 		"nor by its name": {
-			[]seat{voter(1), voter(2), voter(3)},
+			[]raftServer{voter(1), voter(2), voter(3)},
 			[]Server{up(1), up(2), up(3), {ID: sid(2), Address: "evil", Up: true, Registered: true}},
 			change{},
 		},
-		"two stay at one voter": {[]seat{voter(1), spareOf(2)}, []Server{up(1), up(2)}, change{}},
+		"two stay at one voter": {[]raftServer{voter(1), spareOf(2)}, []Server{up(1), up(2)}, change{}},
 		"three become voters, first": {
-			[]seat{voter(1), spareOf(2), spareOf(3)},
+			[]raftServer{voter(1), spareOf(2), spareOf(3)},
 			[]Server{up(1), up(2), up(3)},
 			change{addVoter, sid(2), "c"},
 		},
 		"three become voters, second": {
-			[]seat{voter(1), voter(2), spareOf(3)},
+			[]raftServer{voter(1), voter(2), spareOf(3)},
 			[]Server{up(1), up(2), up(3)},
 			change{addVoter, sid(3), "d"},
 		},
 		"four stay at three": {
-			[]seat{voter(1), voter(2), voter(3), spareOf(4)},
+			[]raftServer{voter(1), voter(2), voter(3), spareOf(4)},
 			[]Server{up(1), up(2), up(3), up(4)},
 			change{},
 		},
 		"not ready: no vote": {
-			[]seat{voter(1), voter(2), spareOf(3)},
+			[]raftServer{voter(1), voter(2), spareOf(3)},
 			[]Server{up(1), up(2), {ID: sid(3), Address: "d", Up: true}},
 			change{demoteVoter, sid(2), ""},
 		},
 		"dead, without a spare": {
-			[]seat{voter(1), voter(2), voter(3)},
+			[]raftServer{voter(1), voter(2), voter(3)},
 			[]Server{up(1), failed(2), up(3)},
 			change{},
 		},
 		"failed for a moment": {
-			[]seat{voter(1), voter(2), voter(3), spareOf(4)},
+			[]raftServer{voter(1), voter(2), voter(3), spareOf(4)},
 			[]Server{up(1), {ID: sid(2), Gone: time.Second}, up(3), up(4)},
 			change{},
 		},
 		"never more than five": {
-			[]seat{voter(1), voter(2), voter(3), voter(4), voter(5), spareOf(6), spareOf(7)},
+			[]raftServer{voter(1), voter(2), voter(3), voter(4), voter(5), spareOf(6), spareOf(7)},
 			[]Server{up(1), up(2), up(3), up(4), up(5), up(6), up(7)},
 			change{},
 		},
 		"a pair goes back to one": {
-			[]seat{voter(1), voter(2)},
+			[]raftServer{voter(1), voter(2)},
 			[]Server{up(1), up(2)},
 			change{demoteVoter, sid(2), ""},
 		},
-		"a pair with one away stays": {[]seat{voter(1), voter(2)}, []Server{up(1), failed(2)}, change{}},
+		"a pair with one away stays": {[]raftServer{voter(1), voter(2)}, []Server{up(1), failed(2)}, change{}},
 		"a voter at another address": {
-			[]seat{voter(1), {sid(2), "old", true}, voter(3)},
+			[]raftServer{voter(1), {sid(2), "old", true}, voter(3)},
 			[]Server{up(1), up(2), up(3)},
 			change{addVoter, sid(2), "c"},
 		},
 		"a spare at another address": {
-			[]seat{voter(1), {sid(2), "old", false}},
+			[]raftServer{voter(1), {sid(2), "old", false}},
 			[]Server{up(1), up(2)},
 			change{addNonvoter, sid(2), "c"},
 		},
 		"unknown to membership: it stays": {
-			[]seat{voter(1), voter(2), voter(3), spareOf(4)},
+			[]raftServer{voter(1), voter(2), voter(3), spareOf(4)},
 			[]Server{up(1), up(3), up(4)},
 			change{},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			assert.Equal(t, c.want, planChange(c.seats, c.known, sid(1), 10*time.Second))
+			assert.Equal(t, c.want, planChange(c.servers, c.known, sid(1), 10*time.Second))
 		})
 	}
 }
 
 // cast reads servers as "1 2:ending 3:left=2m | 4": those before the bar vote, those after it are spares. Who is not
 // said to be anything else is up and ready.
-func cast(t *testing.T, text string) (seats []seat, known []Server) {
+func cast(t *testing.T, text string) (servers []raftServer, known []Server) {
 	t.Helper()
 	votes := true
 	for _, word := range strings.Fields(text) {
@@ -162,9 +166,9 @@ func cast(t *testing.T, text string) (seats []seat, known []Server) {
 			require.NoError(t, err)
 		}
 		known = append(known, s)
-		seats = append(seats, seat{ID: s.ID, Address: s.Address, Voter: votes})
+		servers = append(servers, raftServer{ID: s.ID, Address: s.Address, Voter: votes})
 	}
-	return seats, known
+	return servers, known
 }
 
 // Who ends, has ended or is dead yields its vote to a ready spare, which votes first where there is room; 1 leads.
@@ -196,8 +200,8 @@ func TestPlanSuccession(t *testing.T) {
 		{"a spare that restarts", "1 | 2:left=1m", noChange, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			seats, known := cast(t, c.servers)
-			got := planChange(seats, known, sid(1), 10*time.Second)
+			servers, known := cast(t, c.servers)
+			got := planChange(servers, known, sid(1), 10*time.Second)
 			assert.Equal(t, c.op, got.Op, "%s", got.Op)
 			if c.op != noChange {
 				assert.Equal(t, sid(c.id), got.ID)
@@ -207,18 +211,18 @@ func TestPlanSuccession(t *testing.T) {
 }
 
 func TestCutOffVoterYieldsToASpare(t *testing.T) {
-	seats, known := cast(t, "1 2 3 | 4")
+	servers, known := cast(t, "1 2 3 | 4")
 	known[1].CutOff = time.Second
-	require.Equal(t, change{}, planChange(seats, known, sid(1), time.Second))
+	require.Equal(t, change{}, planChange(servers, known, sid(1), time.Second))
 	known[1].CutOff++
-	require.Equal(t, change{addVoter, sid(4), seats[3].Address}, planChange(seats, known, sid(1), time.Second))
-	seats[3].Voter = true
-	require.Equal(t, change{Op: demoteVoter, ID: sid(2)}, planChange(seats, known, sid(1), time.Second))
-	seats[1].Voter = false
-	require.Equal(t, change{}, planChange(seats, known, sid(1), time.Second))
+	require.Equal(t, change{addVoter, sid(4), servers[3].Address}, planChange(servers, known, sid(1), time.Second))
+	servers[3].Voter = true
+	require.Equal(t, change{Op: demoteVoter, ID: sid(2)}, planChange(servers, known, sid(1), time.Second))
+	servers[1].Voter = false
+	require.Equal(t, change{}, planChange(servers, known, sid(1), time.Second))
 }
 
-func (s seat) withVote(v bool) seat { s.Voter = v; return s }
+func (s raftServer) withVote(v bool) raftServer { s.Voter = v; return s }
 
 // From any start, with membership standing still, the changes end; each is one step;
 // the leader keeps its vote; the end is odd where spares allow, and at most five.
@@ -226,7 +230,7 @@ func TestPlanChangeSettles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := byte(rapid.IntRange(1, 9).Draw(t, "servers"))
 		var known []Server
-		seats := []seat{voter(1)}
+		servers := []raftServer{voter(1)}
 		known = append(known, up(1))
 		for i := byte(2); i <= n; i++ {
 			s := up(i)
@@ -237,15 +241,15 @@ func TestPlanChangeSettles(t *testing.T) {
 				s.Gone = rapid.SampledFrom([]time.Duration{time.Second, time.Minute}).Draw(t, "gone")
 			}
 			known = append(known, s)
-			switch rapid.IntRange(0, 2).Draw(t, "seat") {
+			switch rapid.IntRange(0, 2).Draw(t, "role") {
 			case 1:
-				seats = append(seats, spareOf(i))
+				servers = append(servers, spareOf(i))
 			case 2:
-				seats = append(seats, voter(i))
+				servers = append(servers, voter(i))
 			}
 		}
 		voters := func() (all, alive int) {
-			for _, s := range seats {
+			for _, s := range servers {
 				if s.Voter {
 					all++
 					if known[s.ID[0]-1].Up {
@@ -258,15 +262,15 @@ func TestPlanChangeSettles(t *testing.T) {
 		start, _ := voters()
 		for step := 0; ; step++ {
 			if step > 40 {
-				t.Fatalf("does not settle: %v", seats)
+				t.Fatalf("does not settle: %v", servers)
 			}
-			c := planChange(seats, known, sid(1), 10*time.Second)
+			c := planChange(servers, known, sid(1), 10*time.Second)
 			if c.Op == noChange {
 				break
 			}
 			_, aliveBefore := voters()
 			at := -1
-			for i, s := range seats {
+			for i, s := range servers {
 				if s.ID == c.ID {
 					at = i
 				}
@@ -274,16 +278,16 @@ func TestPlanChangeSettles(t *testing.T) {
 			switch c.Op {
 			case addNonvoter:
 				if at >= 0 {
-					t.Fatalf("%v is seated already", c.ID)
+					t.Fatalf("%v is in the configuration already", c.ID)
 				}
-				seats = append(seats, seat{c.ID, c.Address, false})
+				servers = append(servers, raftServer{c.ID, c.Address, false})
 			case addVoter:
-				seats[at] = seats[at].withVote(true)
+				servers[at] = servers[at].withVote(true)
 			case demoteVoter:
 				if c.ID == sid(1) {
 					t.Fatal("the leader loses its vote")
 				}
-				seats[at] = seats[at].withVote(false)
+				servers[at] = servers[at].withVote(false)
 			}
 			all, alive := voters()
 			if c.Op == addVoter && all > MaxVoters {
@@ -295,7 +299,7 @@ func TestPlanChangeSettles(t *testing.T) {
 		}
 		all, alive := voters()
 		if all == alive && all <= MaxVoters && all%2 == 0 {
-			t.Fatalf("settled at %d voters, all alive: %v", all, seats)
+			t.Fatalf("settled at %d voters, all alive: %v", all, servers)
 		}
 	})
 }

@@ -13,19 +13,19 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// seats gives the configuration that raft goes by, which may not be committed yet.
-func (p *Plane) seats() ([]seat, error) {
+// latestServers returns the configuration that raft uses, which may not be committed yet.
+func (p *Plane) latestServers() ([]raftServer, error) {
 	f := p.raft.GetConfiguration()
 	if err := f.Error(); err != nil {
 		return nil, err
 	}
-	return seatsOf(f.Configuration())
+	return serversOf(f.Configuration())
 }
 
-// steward is the goroutine that keeps raft's configuration in step with membership, while this server leads.
-func (p *Plane) steward() {
+// reconcile is the reconciler goroutine. While this server leads, it adapts raft's configuration to membership.
+func (p *Plane) reconcile() {
 	defer p.wg.Done()
-	tick := sys.NewTicker(stewardWait)
+	tick := sys.NewTicker(reconcileEvery)
 	defer tick.Stop()
 	for {
 		select {
@@ -40,7 +40,7 @@ func (p *Plane) steward() {
 		for p.raft.State() == raft.Leader && p.ctx.Err() == nil {
 			changed, err := p.adjust(p.ctx)
 			if err != nil && p.ctx.Err() == nil {
-				p.sayUnchanged(err)
+				p.logFailedChange(err)
 			}
 			if !changed || err != nil {
 				break
@@ -49,12 +49,12 @@ func (p *Plane) steward() {
 	}
 }
 
-// repeatAfter is how often the same trouble is told.
-const repeatAfter = time.Minute
+// repeatEvery is the interval at which a warning or a leadership transfer is repeated.
+const repeatEvery = time.Minute
 
-// sayUnchanged logs why a change was not made: a loss of leadership on the way is none of anybody's business, and the
-// rest not each half second.
-func (p *Plane) sayUnchanged(err error) {
+// logFailedChange logs why a change failed. A change of leadership is logged only at debug level, and the same warning
+// only once in repeatEvery.
+func (p *Plane) logFailedChange(err error) {
 	level := slog.LevelWarn
 	for _, passing := range []error{errOutdated, raft.ErrLeadershipTransferInProgress, raft.ErrLeadershipLost,
 		raft.ErrNotLeader, raft.ErrRaftShutdown} {
@@ -63,17 +63,17 @@ func (p *Plane) sayUnchanged(err error) {
 		}
 	}
 	if level == slog.LevelWarn {
-		if err.Error() == p.said && time.Since(p.saidAt) < repeatAfter {
+		if err.Error() == p.lastWarning && time.Since(p.warnedAt) < repeatEvery {
 			return
 		}
-		p.said, p.saidAt = err.Error(), time.Now()
+		p.lastWarning, p.warnedAt = err.Error(), time.Now()
 	}
 	p.cfg.Logger.Log(p.ctx, level, "raft membership could not be changed: trying again", "error", err)
 }
 
 // adjust makes one change of raft's configuration, if one is due.
 func (p *Plane) adjust(ctx context.Context) (bool, error) {
-	done, err := p.takeTurn(ctx)
+	done, err := p.lockConfiguration(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -81,30 +81,30 @@ func (p *Plane) adjust(ctx context.Context) (bool, error) {
 	if p.Fault() != nil { // a change that does not get into the log would count in raft's memory all the same
 		return false, nil
 	}
-	seats, known, index, err := p.look()
+	servers, known, index, err := p.readMembership()
 	if err != nil {
 		return false, err
 	}
-	c := planChange(seats, known, p.cfg.Server, p.cfg.VoterGrace)
+	c := planChange(servers, known, p.cfg.Server, p.cfg.VoterGrace)
 	if c.Op == noChange {
-		return false, p.handOverIfExcluded(seats, known)
+		return false, p.handOverIfExcluded(servers, known)
 	}
 	if c.Op == demoteVoter || c.Op == removeServer {
-		if err := checkQuorum(seats, p.probe(ctx, seats, known), c); err != nil {
+		if err := checkQuorum(servers, p.probe(ctx, servers, known), c); err != nil {
 			return false, err
 		}
 	}
-	if c.Op == addVoter && isSpare(seats, c.ID) && !p.stillReady(known, c.ID) {
+	if c.Op == addVoter && isSpare(servers, c.ID) && !p.stillReady(known, c.ID) {
 		return false, nil
 	}
 	return true, p.change(ctx, c, index)
 }
 
 // handOverIfExcluded ends the leadership of a server that should not vote. A transfer interrupts the log, so it makes
-// one attempt in repeatAfter. The caller has the turn.
-func (p *Plane) handOverIfExcluded(seats []seat, known []Server) error {
-	successors := planSuccessors(seats, known, p.cfg.Server)
-	if successors == nil || time.Since(p.excludedAt) < repeatAfter {
+// one attempt in repeatEvery. The caller holds configLock.
+func (p *Plane) handOverIfExcluded(servers []raftServer, known []Server) error {
+	successors := planSuccessors(servers, known, p.cfg.Server)
+	if successors == nil || time.Since(p.excludedAt) < repeatEvery {
 		return nil
 	}
 	p.excludedAt = time.Now()
@@ -112,8 +112,8 @@ func (p *Plane) handOverIfExcluded(seats []seat, known []Server) error {
 	return p.transferTo(successors...)
 }
 
-func isSpare(seats []seat, id sharding.Incarnation) bool {
-	for _, s := range seats {
+func isSpare(servers []raftServer, id sharding.Incarnation) bool {
+	for _, s := range servers {
 		if s.ID == id {
 			return !s.Voter
 		}
@@ -121,11 +121,11 @@ func isSpare(seats []seat, id sharding.Incarnation) bool {
 	return false
 }
 
-// readyFor is how long a server counts as ready once it was: the log grows on, and who has just been found to keep up
-// keeps up.
+// readyFor is how long a server that was found ready counts as ready. The log keeps growing, but a server that has
+// just caught up is likely to keep up.
 const readyFor = 5 * time.Second
 
-func (p *Plane) ready(s Server) bool {
+func (p *Plane) isReady(s Server) bool {
 	if time.Since(p.readyAt[s.ID]) < readyFor {
 		return true
 	}
@@ -136,10 +136,10 @@ func (p *Plane) ready(s Server) bool {
 	return ok
 }
 
-// stillReady asks a spare once more, right before it gets its vote: its node may have begun to end.
+// stillReady asks a spare again right before its promotion, because its node may have begun to stop.
 func (p *Plane) stillReady(known []Server, id sharding.Incarnation) bool {
 	delete(p.readyAt, id)
-	return slices.ContainsFunc(known, func(s Server) bool { return s.ID == id && s.Ready && p.ready(s) })
+	return slices.ContainsFunc(known, func(s Server) bool { return s.ID == id && s.Ready && p.isReady(s) })
 }
 
 func (p *Plane) askReady(s Server) bool {

@@ -6,19 +6,20 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Servers lists the servers in raft's configuration, spares too.
+// Servers returns the servers in raft's configuration, including non-voters.
 func (p *Plane) Servers() ([]sharding.Incarnation, error) {
-	seats, err := p.seats()
-	out := make([]sharding.Incarnation, len(seats))
-	for i, s := range seats {
+	servers, err := p.latestServers()
+	out := make([]sharding.Incarnation, len(servers))
+	for i, s := range servers {
 		out[i] = s.ID
 	}
 	return out, err
 }
 
-// WhileSeated runs f with those servers, and lets nobody change the configuration meanwhile.
+// WhileSeated calls f with the result of Servers, and prevents this server from changing the configuration until f
+// returns.
 func (p *Plane) WhileSeated(ctx context.Context, f func(servers []sharding.Incarnation) error) error {
-	done, err := p.takeTurn(ctx)
+	done, err := p.lockConfiguration(ctx)
 	if err != nil {
 		return err
 	}
@@ -30,11 +31,11 @@ func (p *Plane) WhileSeated(ctx context.Context, f func(servers []sharding.Incar
 	return f(servers)
 }
 
-// VoterIDs lists the voters in raft's configuration.
+// VoterIDs returns the voters in raft's configuration.
 func (p *Plane) VoterIDs() ([]sharding.Incarnation, error) {
-	seats, err := p.seats()
+	servers, err := p.latestServers()
 	var out []sharding.Incarnation
-	for _, s := range seats {
+	for _, s := range servers {
 		if s.Voter {
 			out = append(out, s.ID)
 		}

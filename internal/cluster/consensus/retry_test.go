@@ -14,17 +14,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// insisting is raft's transport in memory, with the insistence of a plane.
-type insisting struct {
+// retryingTransport is raft's in-memory transport with an appendRetrier.
+type retryingTransport struct {
 	*raft.InmemTransport
-	insistence
+	appendRetrier
 	cut *atomic.Bool // it reaches nobody
 }
 
-func (t insisting) AppendEntries(
+func (t retryingTransport) AppendEntries(
 	id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
 ) error {
-	return t.offer(id, q, r, func() error {
+	return t.sendWithRetry(id, q, r, func() error {
 		if t.cut.Load() {
 			return errCut
 		}
@@ -33,7 +33,7 @@ func (t insisting) AppendEntries(
 }
 
 // AppendEntriesPipeline implements raft.Transport: raft leaves its pipeline anyway once something is wrong.
-func (insisting) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+func (retryingTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
@@ -93,7 +93,7 @@ func TestMendedServerIsNotKeptWaiting(t *testing.T) {
 					log := &fullLog{InmemStore: raft.NewInmemStore()}
 					due := func(raft.ServerID, uint64) bool { return true }
 					r, err := raft.NewRaft(rc, nothing{}, log, log, raft.NewInmemSnapshotStore(),
-						insisting{trans, insistence{ctx, due}, &cut})
+						retryingTransport{trans, appendRetrier{ctx, due}, &cut})
 					require.NoError(t, err)
 					servers, logs = append(servers, r), append(logs, log)
 				}
@@ -119,7 +119,7 @@ func TestMendedServerIsNotKeptWaiting(t *testing.T) {
 }
 
 // Raft hears of an outcome that the leader has no business with any more, and of every answer to a heartbeat.
-func TestInsistenceEnds(t *testing.T) {
+func TestAppendRetriesEnd(t *testing.T) {
 	entries := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7}
 	for name, tc := range map[string]struct {
 		request *raft.AppendEntriesRequest
@@ -137,8 +137,8 @@ func TestInsistenceEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var r raft.AppendEntriesResponse
 			calls := 0
-			i := insistence{t.Context(), func(raft.ServerID, uint64) bool { return tc.due }}
-			err := i.offer("b", tc.request, &r, func() error { calls++; r = tc.answer; return tc.err })
+			i := appendRetrier{t.Context(), func(raft.ServerID, uint64) bool { return tc.due }}
+			err := i.sendWithRetry("b", tc.request, &r, func() error { calls++; r = tc.answer; return tc.err })
 			require.Equal(t, tc.err, err)
 			require.Equal(t, tc.answer, r)
 			require.Equal(t, 1, calls)
@@ -147,12 +147,12 @@ func TestInsistenceEnds(t *testing.T) {
 }
 
 // Who is taken out while the leader waits for the next try is not offered the same entries again.
-func TestInsistenceEndsWithARemoval(t *testing.T) {
+func TestAppendRetriesEndWithARemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls, isGone := 0, atomic.Bool{}
-		i := insistence{t.Context(), func(raft.ServerID, uint64) bool { return !isGone.Load() }}
+		i := appendRetrier{t.Context(), func(raft.ServerID, uint64) bool { return !isGone.Load() }}
 		time.AfterFunc(retryEvery/2, func() { isGone.Store(true) })
-		err := i.offer("b", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7}, &raft.AppendEntriesResponse{},
+		err := i.sendWithRetry("b", &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7}, &raft.AppendEntriesResponse{},
 			func() error { calls++; return errCut })
 		require.ErrorIs(t, err, errCut)
 		require.Equal(t, 1, calls)
