@@ -60,7 +60,7 @@ func testChangeIsTiedToItsConfiguration(t *testing.T) {
 }
 
 // A new leader has its predecessor's last change in its log before it has applied it. Until then it must not say that
-// a server has no vote, or no entry.
+// a server has no vote, or is not in the configuration.
 func TestNothingIsJudgedByAnOldConfiguration(t *testing.T) {
 	bubble.Test(t, testNothingIsJudgedByAnOldConfiguration)
 }

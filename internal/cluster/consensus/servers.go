@@ -16,9 +16,9 @@ func (p *Plane) Servers() ([]sharding.Incarnation, error) {
 	return out, err
 }
 
-// WhileSeated calls f with the result of Servers, and prevents this server from changing the configuration until f
+// WithServers calls f with the result of Servers, and prevents this server from changing the configuration until f
 // returns.
-func (p *Plane) WhileSeated(ctx context.Context, f func(servers []sharding.Incarnation) error) error {
+func (p *Plane) WithServers(ctx context.Context, f func(servers []sharding.Incarnation) error) error {
 	done, err := p.lockConfiguration(ctx)
 	if err != nil {
 		return err

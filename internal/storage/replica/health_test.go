@@ -35,7 +35,7 @@ func TestFullDiskKeepsItsReasonWhenItsSizeChanges(t *testing.T) {
 	require.NoError(t, err)
 	var now atomic.Int64
 	s, err := Open(Config{
-		Machine: replication.Config{Self: sharding.Member{Node: "a", Incarnation: disk.ID()}, Patience: timeout},
+		Machine: replication.Config{Self: sharding.Member{Node: "a", Incarnation: disk.ID()}, Timeout: timeout},
 		Disk:    disk,
 		Now:     func() sharding.Instant { return sharding.Instant(1).Add(time.Duration(now.Load())) },
 		Logger:  log,

@@ -97,12 +97,12 @@ func (l *shardLog) advance(c replication.Advanced) {
 	if l == nil || l.ended != nil {
 		return
 	}
-	l.forgetTraces(c.Sure)
+	l.forgetTraces(c.Committed)
 	l.changed.Broadcast()
-	if s := l.store; l.cursor.Advance(c.Sure, c.Shown) {
+	if s := l.store; l.cursor.Advance(c.Committed, c.Applied) {
 		l.durable.Store(uint64(l.cursor.Committed()))
 		s.notifications = append(s.notifications, notification{log: l, at: l.cursor.Committed()})
-		if l.timed != 0 && l.timed <= c.Sure {
+		if l.timed != 0 && l.timed <= c.Committed {
 			s.pace.waited(s.cfg.Now().Sub(l.since))
 			l.timed = 0
 		}

@@ -136,7 +136,7 @@ func (s *Store) attach() error {
 		return errReopening
 	}
 	a.put, s.disk = put, a
-	s.step(replication.Loaded{Copies: kept, Lineage: s.cfg.Disk.Lineage(), Holders: holders})
+	s.step(replication.Loaded{Replicas: kept, Lineage: s.cfg.Disk.Lineage(), Holders: holders})
 	return nil
 }
 

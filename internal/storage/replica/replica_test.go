@@ -41,7 +41,7 @@ func open(t testing.TB, name sharding.NodeID, fs vfs.FS) *node {
 	require.NoError(t, err)
 	n := &node{frames: make(chan []byte, 1<<14), asks: make(chan protocol.Message, 1<<10)}
 	n.Store, err = Open(Config{
-		Machine:  replication.Config{Self: sharding.Member{Node: name, Incarnation: disk.ID()}, Patience: timeout},
+		Machine:  replication.Config{Self: sharding.Member{Node: name, Incarnation: disk.ID()}, Timeout: timeout},
 		Limits:   Limits{Rate: 1 << 30},
 		Disk:     disk,
 		Send:     func(_ sharding.Member, frame []byte, _ bool) { n.frames <- bytes.Clone(frame) },

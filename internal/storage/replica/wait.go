@@ -10,7 +10,7 @@ const maxUncommitted = 64 << 20
 // hasCapacity reports whether the node can buffer another record; s.mu is held. Blocked shards take no more records,
 // and those that they have must not hold up other shards.
 func (s *Store) hasCapacity() bool {
-	all := s.machine.Unsure()
+	all := s.machine.UncommittedBytes()
 	return all < 4*s.maxUncommitted && all-s.blockedBytes < s.maxUncommitted
 }
 
@@ -22,7 +22,7 @@ func (l *shardLog) mayAppend() bool {
 		return true
 	}
 	end, _ := s.machine.End(l.place, l.epoch)
-	return s.machine.Unsure() < 4*s.maxUncommitted && l.cursor.Outer(end) <= l.Durable()
+	return s.machine.UncommittedBytes() < 4*s.maxUncommitted && l.cursor.Outer(end) <= l.Durable()
 }
 
 // wait releases the store's lock until the log advances, ends or is blocked, or the store closes.
@@ -62,8 +62,8 @@ func (s *Store) wakeWriters() {
 // reviewWaiters wakes those whose wait has ended for a reason outside their log. It follows each tick; s.mu is held.
 func (s *Store) reviewWaiters() {
 	s.blockedBytes = 0
-	if s.machine.Unsure() >= s.maxUncommitted {
-		s.blockedBytes = s.machine.UnsureBlocked()
+	if s.machine.UncommittedBytes() >= s.maxUncommitted {
+		s.blockedBytes = s.machine.BlockedBytes()
 	}
 	s.wakeWriters()
 	for l := range s.waiting {

@@ -12,14 +12,14 @@ type Config struct {
 	Self  sharding.Member
 	Store sharding.Incarnation
 	// MaxJoins is how many snapshots this node sends at once, and how many it receives; default 4. See priority.
-	AtOnce int
+	MaxJoins int
 	// MaxLog bounds the bytes of records that this node keeps for all joiners; default 1 GiB.
 	MaxLog int64
 	// MaxTail bounds the bytes of committed records that this node keeps for former replicas; default 128 MiB.
 	MaxTail int64
 	// Timeout is how long a follower may delay a record; default 1 s. All other durations derive from it.
-	Patience time.Duration
-	Off      Mutations
+	Timeout time.Duration
+	Off     Mutations
 }
 
 // Mutations lists the rules that a mutation test can disable. Each comment describes the resulting bug.
@@ -27,7 +27,7 @@ type Mutations struct {
 	CountFirst  bool // C1: count a joiner only once the map has it in the set
 	CountLast   bool // C1: stop counting a follower before its removal is committed
 	FirstRecord bool // C3: serve a new owner's log before the set has it
-	SureRows    bool // C4: apply records that are not committed
+	ApplyEarly  bool // C4: apply records that are not committed
 	Order       bool // C5: accept the pieces of a snapshot in any order
 	Terms       bool // accept the records of a former owner
 	Yield       bool // let an owner with an old disk truncate the records that it lacks
@@ -56,7 +56,7 @@ type Head struct {
 	Filling bool `cbor:"2,keyasint,omitempty"`
 	// CompleteAt is the position that the log must reach before the replica is complete. The pieces of a snapshot are
 	// read at different times, and the records up to here make them consistent.
-	Whole Position `cbor:"3,keyasint,omitempty"`
+	CompleteAt Position `cbor:"3,keyasint,omitempty"`
 	// Life and Number are those of the newest protocol.Copies that the replica was written under. Life rises when the
 	// shard's state is given up, and Number when its set changes.
 	Life   uint64 `cbor:"4,keyasint,omitempty"`
@@ -70,7 +70,7 @@ type Head struct {
 }
 
 // isCompleteAt reports whether a replica with this head is complete if its log ends at end.
-func (h Head) isCompleteAt(end Position) bool { return !h.Filling && end >= h.Whole }
+func (h Head) isCompleteAt(end Position) bool { return !h.Filling && end >= h.CompleteAt }
 
 // Kept is a replica as it is stored on a disk: its head, and the records after Head.Applied.
 type Kept struct {
@@ -89,9 +89,9 @@ type Command interface{ command() }
 type (
 	// Loaded carries the contents of the disk: at the start, and when the disk is back after Lost.
 	Loaded struct {
-		Copies  []Kept
-		Lineage Lineage
-		Holders []Holder // from its roster, since the map does not name nodes that are down
+		Replicas []Kept
+		Lineage  Lineage
+		Holders  []Holder // from its roster, since the map does not name nodes that are down
 	}
 	// Lost reports that the disk has failed. The outcome of the pending writes is unknown.
 	Lost struct{}
@@ -206,8 +206,8 @@ type (
 	// Advanced reports that the records up to Committed are committed, so their writes may be acknowledged. Those up
 	// to Applied can also be read from the rows. Applied never exceeds Committed.
 	Advanced struct {
-		Place       Place
-		Sure, Shown Position
+		Place              Place
+		Committed, Applied Position
 	}
 	// Ended reports that a log accepts no more records: the disk was Lost, or this node's epoch is over. The outcome
 	// of its uncommitted records is unknown.

@@ -61,13 +61,13 @@ func (s *shard) isUsable() bool {
 // canResume reports whether the replica stays complete if its log is truncated after a record.
 func (m *Machine) canResume(s *shard, at Mark) bool {
 	has := s.has(at) || m.cfg.Off.Resume && at.At <= s.end()
-	return s.isUsable() && has && at.At >= max(s.head.Applied.At, s.head.Whole)
+	return s.isUsable() && has && at.At >= max(s.head.Applied.At, s.head.CompleteAt)
 }
 
 // handleCompare answers Compare. It changes nothing.
 func (m *Machine) handleCompare(s *shard, ev Received) {
 	from := ev.Message.Mark
-	if least := max(s.head.Applied.At, s.head.Whole); from.At < least && s.isComplete() {
+	if least := max(s.head.Applied.At, s.head.CompleteAt); from.At < least && s.isComplete() {
 		from = s.mark(least)
 	}
 	// Delayed pieces and records of an earlier attempt may yet complete a replica before the offer arrives.

@@ -49,7 +49,7 @@ func (m *Machine) sendConfirmations() {
 			if s.mapOwner != m.cfg.Self {
 				m.emit(Send{To: s.mapOwner, Message: &Message{Kind: Sync, Place: s.place}})
 			}
-			s.queued, m.confirmations = true, append(m.confirmations, confirmation{s, m.now.Add(m.cfg.Patience / 2)})
+			s.queued, m.confirmations = true, append(m.confirmations, confirmation{s, m.now.Add(m.cfg.Timeout / 2)})
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 func TestSalvageIgnoresDroppedState(t *testing.T) {
 	old, reused := Place{"cart", 0}, Place{"cart", 1}
 	wasDown := Remains{
-		Roster: Roster{Revision: 5, Shards: map[sharding.TypeName]uint32{"cart": 4}}, Copies: []Kept{{Place: old}},
+		Roster: Roster{Revision: 5, Shards: map[sharding.TypeName]uint32{"cart": 4}}, Replicas: []Kept{{Place: old}},
 	}
 	current := Remains{Roster: Roster{Revision: 12, Dropped: map[sharding.TypeName]uint64{"cart": 10}}}
 	s := Salvaged([]Remains{wasDown, current})
@@ -19,7 +19,7 @@ func TestSalvageIgnoresDroppedState(t *testing.T) {
 	assert.Empty(t, s.Best)
 
 	current.Roster.Shards = map[sharding.TypeName]uint32{"cart": 2}
-	current.Copies = []Kept{{Place: reused, Head: Head{Life: 10}}}
+	current.Replicas = []Kept{{Place: reused, Head: Head{Life: 10}}}
 	s = Salvaged([]Remains{wasDown, current})
-	assert.Equal(t, map[Place]Choice{reused: {current.Copies[0], 1}}, s.Best)
+	assert.Equal(t, map[Place]Choice{reused: {current.Replicas[0], 1}}, s.Best)
 }

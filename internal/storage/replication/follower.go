@@ -53,7 +53,7 @@ func (m *Machine) handleOwnerMessage(s *shard, ev Received) {
 	}
 	switch {
 	case s.isAhead(msg) && !m.cfg.Off.Yield:
-		m.emit(s.replyTo(ev, &Message{Kind: Ahead, Doubts: msg.Doubts}))
+		m.emit(s.replyTo(ev, &Message{Kind: Ahead, Unconfirmed: msg.Unconfirmed}))
 		return
 	case msg.Kind == Append && s.head.Corrupt:
 		why, intact = reasonCorrupt, false
@@ -98,7 +98,7 @@ func (m *Machine) acceptRecords(s *shard, ev Received) (why string, intact bool)
 		return "it has no copy of the shard", false
 	}
 	if s.head.Filling || msg.Mark.At >= s.base.At && !s.has(msg.Mark) {
-		if s.replicas.Min > 0 && s.replicas.Has(m.cfg.Store) && msg.Mark.At <= msg.Sure {
+		if s.replicas.Min > 0 && s.replicas.Has(m.cfg.Store) && msg.Mark.At <= msg.Committed {
 			return "its disk lacks committed records", false
 		}
 		return "", true
@@ -128,8 +128,8 @@ func (m *Machine) acceptRecords(s *shard, ev Received) (why string, intact bool)
 	}
 	s.head.Term, s.follower.matched = msg.Term, max(matched, last.At)
 	s.head.Lags = s.head.Lags && !slices.ContainsFunc(msg.Records, func(r Record) bool { return r.Term == msg.Term })
-	s.confirmed = s.confirmed || !msg.Doubts && s.follower.matched >= msg.Sure
-	w := s.flush(min(msg.Sure, s.follower.matched))
+	s.confirmed = s.confirmed || !msg.Unconfirmed && s.follower.matched >= msg.Committed
+	w := s.flush(min(msg.Committed, s.follower.matched))
 	w.Lazy = w.Lazy && !newTerm
 	ack := &Message{Kind: Ack, Mark: s.mark(s.follower.matched), Number: msg.Number}
 	m.write(s, w, pendingWrite{reply: s.replyTo(ev, ack)})
@@ -156,7 +156,7 @@ func (m *Machine) acceptOffer(s *shard, ev Received) {
 		m.emit(s.replyTo(ev, &Message{Kind: Refused, Why: "it has had that snapshot"}))
 	case msg.Resume:
 		m.acceptResume(s, ev, filled)
-	case !hasSlot && m.countIncoming(wanted) >= m.cfg.AtOnce && !s.replicas.Fresh:
+	case !hasSlot && m.countIncoming(wanted) >= m.cfg.MaxJoins && !s.replicas.Fresh:
 		m.emit(s.replyTo(ev, &Message{Kind: Busy}))
 	default:
 		if !hasSlot && !s.replicas.Fresh { // the snapshot of a new shard is empty
@@ -185,8 +185,8 @@ func (m *Machine) acceptPiece(s *shard, ev Received) (why string) {
 	case msg.Sum != msg.checksum():
 		return fmt.Sprintf("piece %d of the snapshot is corrupt", msg.Number)
 	}
-	c.pieces, c.heardAt, c.filling = msg.Number, m.now, msg.Whole == 0
-	s.head.Filling, s.head.Whole = c.filling, msg.Whole
+	c.pieces, c.heardAt, c.filling = msg.Number, m.now, msg.CompleteAt == 0
+	s.head.Filling, s.head.CompleteAt = c.filling, msg.CompleteAt
 	c.ack = s.replyTo(ev, &Message{Kind: Filled, Number: c.pieces})
 	m.write(s, &Write{Apply: []Record{{Rows: msg.Rows}}}, m.ackPieces(s))
 	return ""
@@ -214,7 +214,7 @@ func (m *Machine) reviewFollower(s *shard) {
 	switch {
 	case m.now < c.due:
 	case s.ownerless && s.isComplete() && s.head.Life == s.replicas.Life:
-		c.due = m.now.Add(m.cfg.Patience)
+		c.due = m.now.Add(m.cfg.Timeout)
 		m.reportStray(s)
 	case c.due == 0 || former:
 		c.due = m.now.Add(m.longTimeout())

@@ -43,7 +43,7 @@ func (m *Machine) noteStall() {
 // replicaTimeout returns how long a follower may delay a record. It grows when this node's own disk stalls: the cause
 // is then likely the load or shared storage, and an eviction would cost a replica and add the load of rebuilding it.
 func (m *Machine) replicaTimeout() time.Duration {
-	return min(m.cfg.Patience+2*m.health.stall, m.longTimeout())
+	return min(m.cfg.Timeout+2*m.health.stall, m.longTimeout())
 }
 
 func (m *Machine) handlePolled(refuses string) {
@@ -70,11 +70,11 @@ func (m *Machine) diagnose() {
 	was := h.fault
 	m.noteStall()
 	switch {
-	case !m.loaded && m.elapsed(h.failedAt[0], 2*m.cfg.Patience), m.failsRepeatedly():
+	case !m.loaded && m.elapsed(h.failedAt[0], 2*m.cfg.Timeout), m.failsRepeatedly():
 		h.fault = "its disk fails"
-	case h.refuses != "" && m.elapsed(h.refusesSince, m.cfg.Patience):
+	case h.refuses != "" && m.elapsed(h.refusesSince, m.cfg.Timeout):
 		h.fault = h.refuses
-	case len(m.pending) > 0 && m.elapsed(h.progress, 5*m.cfg.Patience):
+	case len(m.pending) > 0 && m.elapsed(h.progress, 5*m.cfg.Timeout):
 		h.fault = "its disk hangs"
 	default:
 		h.fault = ""
@@ -136,7 +136,7 @@ func (m *Machine) reviewHealth(s *shard) bool {
 	}
 	m.watch(s)
 	if m.now >= o.probeAt {
-		o.probeAt = m.now.Add(m.cfg.Patience)
+		o.probeAt = m.now.Add(m.cfg.Timeout)
 		for _, p := range o.peers {
 			if p.stage == InSet {
 				m.send(s, p, &Message{Kind: Probe})
@@ -166,7 +166,7 @@ func (m *Machine) requestHandover(s *shard, want *protocol.SetChange) bool {
 		why, leaves = "its disk lacks writes that another replica has", true
 	}
 	for _, p := range o.peers {
-		if why != "" && p.stage == InSet && !p.lost && p.readyAt != 0 && m.now.Sub(p.readyAt) < 2*m.cfg.Patience {
+		if why != "" && p.stage == InSet && !p.lost && p.readyAt != 0 && m.now.Sub(p.readyAt) < 2*m.cfg.Timeout {
 			successors = append(successors, p.store)
 		}
 	}

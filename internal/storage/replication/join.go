@@ -126,7 +126,7 @@ func (m *Machine) hasCaughtUp(j *join) bool {
 		return false
 	}
 	j.allSentAt = cmp.Or(j.allSentAt, m.now)
-	return s.bytes(j.acked, s.end()) <= smallLag || m.now.Sub(j.allSentAt) >= m.cfg.Patience
+	return s.bytes(j.acked, s.end()) <= smallLag || m.now.Sub(j.allSentAt) >= m.cfg.Timeout
 }
 
 // sendOffer sends the Offer or Compare that the join's step calls for.
@@ -194,7 +194,7 @@ func (m *Machine) handleScanned(ev Scanned) {
 	j.bytes += Size(ev.Rows)
 	piece := &Message{Kind: Piece, Try: j.try, Number: j.pieces, Rows: ev.Rows}
 	if j.last {
-		piece.Whole = max(s.head.Applied.At, 1) // 0 would mean that more follows
+		piece.CompleteAt = max(s.head.Applied.At, 1) // 0 would mean that more follows
 	}
 	piece.Sum = piece.checksum()
 	m.send(s, j.peer, piece)
@@ -217,7 +217,7 @@ func (m *Machine) reviewJoin(s *shard) {
 	case outrun:
 		m.failPeer(s, j.peer, fmt.Sprintf("writes outrun copying, and %d MiB of them wait: raise migration.rate or "+
 			"migration.pause_log, or try again when less is written", backlog>>20))
-	case j.stage == Offered && m.elapsed(j.since, 3*m.cfg.Patience):
+	case j.stage == Offered && m.elapsed(j.since, 3*m.cfg.Timeout):
 		m.joins.silentAt[j.store] = m.now
 		m.failPeer(s, j.peer, reasonSilent)
 	case j.stage == Offered && m.elapsed(j.resentAt, m.retryInterval()/4):

@@ -6,12 +6,12 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Config.AtOnce limits the joins that transfer data. A small join has hardly any: its shard is new, or its replica
+// Config.MaxJoins limits the joins that transfer data. A small join has hardly any: its shard is new, or its replica
 // has missed only a few records. It takes several round trips, which are slow on a busy node, so many run at once.
 // One that turns out to need a snapshot goes to the other queue, before it has changed anything.
 
 const (
-	smallJoinFactor   = 16             // times Config.AtOnce
+	smallJoinFactor   = 16             // times Config.MaxJoins
 	maxSmallJoinBytes = maxAppendBytes // bytes of records
 )
 
@@ -108,12 +108,12 @@ func (m *Machine) startJoins() {
 	}
 	m.joins.small.release()
 	m.joins.large.release()
-	m.startFrom(&m.joins.small, smallJoinFactor*m.cfg.AtOnce)
-	m.startFrom(&m.joins.large, m.cfg.AtOnce)
+	m.startFrom(&m.joins.small, smallJoinFactor*m.cfg.MaxJoins)
+	m.startFrom(&m.joins.large, m.cfg.MaxJoins)
 }
 
 func (m *Machine) startFrom(q *joinQueue, limit int) {
-	if m.now.Sub(q.sortedAt) >= m.cfg.Patience {
+	if m.now.Sub(q.sortedAt) >= m.cfg.Timeout {
 		m.sortJoins(q)
 	}
 	for m.loaded {
@@ -124,7 +124,7 @@ func (m *Machine) startFrom(q *joinQueue, limit int) {
 		at, wasSilent := m.joins.silentAt[j.store]
 		switch s := j.shard; {
 		case j.isOver():
-		case wasSilent && m.now.Sub(at) < m.cfg.Patience:
+		case wasSilent && m.now.Sub(at) < m.cfg.Timeout:
 			m.failPeer(s, j.peer, reasonSilent)
 		case j.isSmall && !j.seemsSmall(), // the shard was written to meanwhile
 			m.countRunning(q, m.joinPriority(j)) >= limit: // its priority has fallen

@@ -68,7 +68,7 @@ func TestBlockedShardNamesANodeThatLeftBeforeTheRestart(t *testing.T) {
 	a, b, _, set := strictPair(t)
 	saved := a.m.rosters.latest
 	a.m = New(Config{Self: a.self, Store: a.store})
-	a.step(Loaded{Copies: []Kept{{Place: here, Head: *a.head}}, Holders: saved.Stores})
+	a.step(Loaded{Replicas: []Kept{{Place: here, Head: *a.head}}, Holders: saved.Stores})
 	tell(2, set, a)
 	a.step(MapAdvanced{Members: []protocol.MemberRecord{memberOf(0)}})
 	a.wait(2 * time.Second)

@@ -43,7 +43,7 @@ type Machine struct {
 	filling []*shard // the shards that were given a slot to receive a snapshot; see isFilling
 }
 
-// shard returns the state of a shard, which it creates if necessary.
+// shard is this node's state for one shard: its replica, what the map says, and its role as owner or follower.
 type shard struct {
 	log
 	place Place
@@ -71,17 +71,18 @@ type shard struct {
 type pendingWrite struct {
 	shard *shard // nil if only the roster is written
 
-	owner        *owner   // nil unless the write is from writeLog
-	end, applied Position // the owner's new durable and readable positions
-	reply        Send     // a follower's reply, if it has a Message
+	owner *owner // nil unless the write is from writeLog
+	// end and applied become the owner's durable and readable positions.
+	end, applied Position
+	reply        Send // a follower's reply, if it has a Message
 }
 
 // New returns a machine, which writes nothing before Loaded.
 func New(cfg Config) *Machine {
-	cfg.AtOnce = cmp.Or(cfg.AtOnce, 4)
+	cfg.MaxJoins = cmp.Or(cfg.MaxJoins, 4)
 	cfg.MaxLog = cmp.Or(cfg.MaxLog, 1<<30)
 	cfg.MaxTail = cmp.Or(cfg.MaxTail, 128<<20)
-	cfg.Patience = cmp.Or(cfg.Patience, time.Second)
+	cfg.Timeout = cmp.Or(cfg.Timeout, time.Second)
 	return &Machine{
 		cfg:     cfg,
 		rosters: newRosterTracker(),
@@ -92,14 +93,14 @@ func New(cfg Config) *Machine {
 }
 
 // retryInterval returns how long to wait for a reply before a request is sent again.
-func (m *Machine) retryInterval() time.Duration { return m.cfg.Patience / 4 }
+func (m *Machine) retryInterval() time.Duration { return m.cfg.Timeout / 4 }
 
 // notifyDelay returns how long a shard must be idle before its followers get an Append only to learn what is
 // committed. On a busy shard, the next record tells them.
-func (m *Machine) notifyDelay() time.Duration { return min(m.cfg.Patience/10, 100*time.Millisecond) }
+func (m *Machine) notifyDelay() time.Duration { return min(m.cfg.Timeout/10, 100*time.Millisecond) }
 
 // longTimeout returns the timeout of work that delays no commit.
-func (m *Machine) longTimeout() time.Duration { return 10 * m.cfg.Patience }
+func (m *Machine) longTimeout() time.Duration { return 10 * m.cfg.Timeout }
 
 // elapsed reports whether d has passed since an instant. The wait restarts after a pause of this process, which must
 // not make its peers seem silent.
@@ -109,7 +110,7 @@ func (m *Machine) elapsed(since sharding.Instant, d time.Duration) bool {
 
 // Step handles one event, and returns the commands to run. The next Step reuses the slice.
 func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
-	if at.Sub(m.now) > m.cfg.Patience/2 {
+	if at.Sub(m.now) > m.cfg.Timeout/2 {
 		m.resumedAt = at
 	}
 	clear(m.cmds)
@@ -151,7 +152,7 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 	case Loaded:
 		m.lineage = ev.Lineage
 		m.rosters.restoreNames(ev.Holders)
-		m.loadReplicas(ev.Copies)
+		m.loadReplicas(ev.Replicas)
 	case Lost:
 		m.handleLost()
 	}
@@ -167,8 +168,8 @@ func (m *Machine) End(p Place, e sharding.Epoch) (Position, bool) {
 	return 0, false
 }
 
-// UnsureBlocked returns the part of UncommittedBytes that belongs to blocked shards.
-func (m *Machine) UnsureBlocked() (bytes int64) {
+// BlockedBytes returns the part of UncommittedBytes that belongs to blocked shards.
+func (m *Machine) BlockedBytes() (bytes int64) {
 	for _, p := range m.BlockedShards() {
 		if s := m.shards[p]; m.hasBegun(s) {
 			bytes += s.bytes(s.owner.committed, s.end())
@@ -177,8 +178,8 @@ func (m *Machine) UnsureBlocked() (bytes int64) {
 	return bytes
 }
 
-// Unsure returns the size of the uncommitted records of all shards that this node owns.
-func (m *Machine) Unsure() int64 { return m.uncommitted }
+// UncommittedBytes returns the size of the uncommitted records of all shards that this node owns.
+func (m *Machine) UncommittedBytes() int64 { return m.uncommitted }
 
 // Behind reports whether the rows of a shard may lack records that this store has, or belong to an earlier Life.
 // Opened corrects both.
@@ -211,6 +212,7 @@ func (m *Machine) Busy() bool {
 
 func (m *Machine) emit(c Command) { m.cmds = append(m.cmds, c) }
 
+// shard returns the state of a shard, which it creates if necessary.
 func (m *Machine) shard(p Place) *shard {
 	s := m.shards[p]
 	if s == nil {

@@ -52,19 +52,19 @@ type Message struct {
 	Term  Term   `cbor:"2,keyasint"`
 	Try   uint64 `cbor:"3,keyasint,omitempty"`
 
-	Mark    Mark     `cbor:"4,keyasint"`
-	Records []Record `cbor:"5,keyasint,omitempty"`
-	Sure    Position `cbor:"6,keyasint,omitempty"`
+	Mark      Mark     `cbor:"4,keyasint"`
+	Records   []Record `cbor:"5,keyasint,omitempty"`
+	Committed Position `cbor:"6,keyasint,omitempty"`
 
-	Task   uint64   `cbor:"7,keyasint,omitempty"`
-	Number uint64   `cbor:"8,keyasint,omitempty"`
-	Rows   []Row    `cbor:"9,keyasint,omitempty"`
-	Sum    uint64   `cbor:"10,keyasint,omitempty"`
-	Whole  Position `cbor:"11,keyasint,omitempty"`
+	Task       uint64   `cbor:"7,keyasint,omitempty"`
+	Number     uint64   `cbor:"8,keyasint,omitempty"`
+	Rows       []Row    `cbor:"9,keyasint,omitempty"`
+	Sum        uint64   `cbor:"10,keyasint,omitempty"`
+	CompleteAt Position `cbor:"11,keyasint,omitempty"`
 
 	Why string `cbor:"12,keyasint,omitempty"`
 	// Unconfirmed is true if the owner knows its log only from its disk, which may be an old image. Ahead echoes it.
-	Doubts bool `cbor:"13,keyasint,omitempty"`
+	Unconfirmed bool `cbor:"13,keyasint,omitempty"`
 	// Resume is set in an Offer if no snapshot follows: the joiner keeps its log up to Mark.
 	Resume bool `cbor:"14,keyasint,omitempty"`
 	// Intact is set in Compared if the joiner has a complete replica, or may get one from messages in flight.
@@ -87,7 +87,7 @@ type RecordTrace struct {
 }
 
 // checksum returns the Sum that a piece must have.
-func (m *Message) checksum() uint64 { return sum(m.Try, m.Number, uint64(m.Whole), m.Rows) }
+func (m *Message) checksum() uint64 { return sum(m.Try, m.Number, uint64(m.CompleteAt), m.Rows) }
 
 // Entity IDs may contain any bytes, so strings are encoded as byte strings.
 var (

@@ -38,7 +38,7 @@ func (m *Machine) Blocked(p Place) string {
 		return fmt.Sprintf("%s needs its replica on node %s for min_replicas = %d, and %s", p,
 			m.rosters.names[o.peers[i].store], c.Min, o.peers[i].failure) + m.comparisonAdvice(s, o.peers[i])
 	}
-	wait := 3 * m.cfg.Patience
+	wait := 3 * m.cfg.Timeout
 	if o.join != nil {
 		wait = m.longTimeout()
 	}

@@ -45,7 +45,7 @@ func TestStalledReplicaBlocksWritesUntilItAnswers(t *testing.T) {
 	assert.Equal(t, stores(a, b), a.lastAsked().Set)
 	assert.Equal(t, stores(b), a.lastAsked().Stalled)
 	assert.Contains(t, a.m.Blocked(here), "needs its replica on node b")
-	assert.Positive(t, a.m.UnsureBlocked())
+	assert.Positive(t, a.m.BlockedBytes())
 
 	settle(a, b)
 	assert.Empty(t, a.m.Blocked(here))
@@ -149,11 +149,11 @@ func TestSalvagePrefersNeitherALaggingNorACorruptReplica(t *testing.T) {
 	c.to(b)
 	b.to(c)
 	require.EqualValues(t, 2, c.head.Term.Epoch)
-	remains := func(s *site) Remains { return Remains{Store: s.store, Copies: []Kept{{Place: here, Head: *s.head}}} }
+	remains := func(s *site) Remains { return Remains{Store: s.store, Replicas: []Kept{{Place: here, Head: *s.head}}} }
 	assert.Equal(t, 1, Salvaged([]Remains{remains(c), remains(a)}).Best[here].From)
 
 	damaged := remains(a)
-	damaged.Copies[0].Head.Corrupt = true
+	damaged.Replicas[0].Head.Corrupt = true
 	assert.Equal(t, 1, Salvaged([]Remains{damaged, remains(a)}).Best[here].From)
 }
 
@@ -193,7 +193,7 @@ func TestSourceIsVerifiedForAReplicaThatIsAlmostComplete(t *testing.T) {
 	a, b, c, set := withFormer(t)
 	set.Second, set.Task = c.store, 12
 	tell(1, set, a, b, c)
-	c.m.shards[here].head.Whole = c.end() + 1
+	c.m.shards[here].head.CompleteAt = c.end() + 1
 	for range 2 {
 		a.wait(100 * time.Millisecond)
 		talk(a, b)

@@ -58,7 +58,7 @@ func manyPairs(t *testing.T, shards int) (a, b *site, places []Place) {
 	var empty Loaded
 	for i := range sharding.ShardID(shards) {
 		places = append(places, Place{ev.Type, i})
-		empty.Copies = append(empty.Copies, Kept{Place: places[i]})
+		empty.Replicas = append(empty.Replicas, Kept{Place: places[i]})
 		ev.Records = append(ev.Records, protocol.ShardRecord{
 			Shard: i, State: protocol.Homed, Owner: a.self, Epoch: 1,
 			Copies: &protocol.Copies{Set: stores(a, b), Standby: b.store},
@@ -167,7 +167,7 @@ func TestPauseInBurstEvictsNoStandby(t *testing.T) {
 			for _, p := range places {
 				a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
 			}
-			for passed := step; a.m.Unsure() > 0 && passed < 10*time.Second; passed += step {
+			for passed := step; a.m.UncommittedBytes() > 0 && passed < 10*time.Second; passed += step {
 				a.now, b.now = a.now.Add(step), b.now.Add(step)
 				a.step(Ticked{})
 				if l.enqueue(); passed > c.pause {
@@ -175,7 +175,7 @@ func TestPauseInBurstEvictsNoStandby(t *testing.T) {
 				}
 				require.Zero(t, len(a.asked), "requests to evict after %v", passed)
 			}
-			require.Zero(t, a.m.Unsure())
+			require.Zero(t, a.m.UncommittedBytes())
 		})
 	}
 }
@@ -221,7 +221,7 @@ func TestOnlyLostRecordsAreResent(t *testing.T) {
 				a.to(b)
 			}
 			require.Equal(t, len(places), records)
-			require.Zero(t, a.m.Unsure())
+			require.Zero(t, a.m.UncommittedBytes())
 			require.Empty(t, a.asked)
 		})
 	}

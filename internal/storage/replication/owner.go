@@ -87,7 +87,7 @@ func (m *Machine) handleOpened(s *shard, e sharding.Epoch) {
 	}
 	if o := s.owner; m.loaded && o != nil && o.epoch == e {
 		m.beginTerm(s)
-		m.emit(Advanced{Place: s.place, Sure: o.committed, Shown: o.applied})
+		m.emit(Advanced{Place: s.place, Committed: o.committed, Applied: o.applied})
 	}
 }
 
@@ -174,7 +174,7 @@ func (m *Machine) isCounted(p *peer) bool {
 func (m *Machine) writeLog(s *shard) {
 	o := s.owner
 	applyTo := s.end()
-	if (slices.ContainsFunc(o.peers, m.isCounted) || m.belowMin(s)) && !m.cfg.Off.SureRows {
+	if (slices.ContainsFunc(o.peers, m.isCounted) || m.belowMin(s)) && !m.cfg.Off.ApplyEarly {
 		applyTo = o.committed
 	}
 	s.hasHead = s.hasHead || s.replicas != nil
@@ -215,8 +215,8 @@ func (m *Machine) sendRecords(s *shard, p *peer, to Position) {
 
 func (m *Machine) sendAppend(s *shard, p *peer, after, to Position) {
 	m.send(s, p, &Message{
-		Kind: Append, Mark: s.mark(after), Records: s.span(after, to), Sure: s.owner.committed, Doubts: !s.confirmed,
-		Tail: len(s.replicas.Former) > 0, Number: m.nextNumber(p, to > after),
+		Kind: Append, Mark: s.mark(after), Records: s.span(after, to), Committed: s.owner.committed,
+		Unconfirmed: !s.confirmed, Tail: len(s.replicas.Former) > 0, Number: m.nextNumber(p, to > after),
 	})
 }
 
@@ -288,7 +288,7 @@ func (m *Machine) advanceCommit(s *shard) {
 	if applied := min(o.readable, committed); committed > o.committed || applied > o.applied {
 		m.uncommitted -= s.bytes(o.committed, committed)
 		o.committed, o.applied = committed, applied
-		m.emit(Advanced{Place: s.place, Sure: committed, Shown: applied})
+		m.emit(Advanced{Place: s.place, Committed: committed, Applied: applied})
 	}
 	if committed > s.head.Applied.At && !s.batched { // otherwise the next Flush applies them
 		m.writeLog(s)

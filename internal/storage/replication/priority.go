@@ -10,7 +10,7 @@ import (
 
 // A join that restores a shard's redundancy does not wait for less important ones, at the sender or at the receiver:
 //
-//   - Slots: only joins of its own or a higher priority count against Config.AtOnce.
+//   - Slots: only joins of its own or a higher priority count against Config.MaxJoins.
 //   - Rate: while it transfers a snapshot, joins of a lower priority slow down to a piece every yieldInterval. Their
 //     sender reads the pieces that slowly, and their receiver acknowledges them that slowly.
 //

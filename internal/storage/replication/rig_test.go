@@ -63,9 +63,9 @@ func (s *site) load() {
 	s.hangs, s.out = false, nil
 	ev := Loaded{Lineage: s.lineage}
 	if s.head != nil {
-		ev.Copies = []Kept{{Place: here, Head: *s.head}}
+		ev.Replicas = []Kept{{Place: here, Head: *s.head}}
 		for _, at := range slices.Sorted(maps.Keys(s.log)) {
-			ev.Copies[0].Log = append(ev.Copies[0].Log, s.log[at])
+			ev.Replicas[0].Log = append(ev.Replicas[0].Log, s.log[at])
 		}
 	}
 	s.step(ev)
@@ -85,7 +85,7 @@ func (s *site) step(ev Event) {
 		case Scan:
 			s.scans = append(s.scans, c)
 		case Advanced:
-			s.committed = c.Sure
+			s.committed = c.Committed
 		case ToCoordinator:
 			if r, is := c.Message.(*protocol.ChangeSets); is {
 				s.asked = append(s.asked, r.Changes...)

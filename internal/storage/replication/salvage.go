@@ -11,7 +11,7 @@ type Remains struct {
 	Store  sharding.Incarnation
 	Roster Roster
 	// Replicas has all shards with rows or a head. For one without a head, Head has only the epoch of its owner.
-	Copies []Kept
+	Replicas []Kept
 	// Diverged is true if the store has writes which the cluster lost when it continued from old disks. Terms and
 	// revisions of the two histories cannot be compared, so such a store takes precedence.
 	Diverged bool
@@ -51,14 +51,14 @@ func Salvaged(all []Remains) Salvage {
 		}
 	}
 	for i, r := range all {
-		present[r.Store] = r.Roster.Revision > 0 || len(r.Copies) > 0 // otherwise it was recreated empty
+		present[r.Store] = r.Roster.Revision > 0 || len(r.Replicas) > 0 // otherwise it was recreated empty
 
 		for name := range r.Roster.Shards { // unordered: each type is judged alone
 			if r.Diverged == anyDiverged && r.Roster.Revision > max(newest[name].Revision, dropped[name]) {
 				newest[name] = r.Roster
 			}
 		}
-		for _, k := range r.Copies {
+		for _, k := range r.Replicas {
 			if k.Head.Life < dropped[k.Place.Type] {
 				continue
 			}

@@ -27,14 +27,14 @@ func TestSnapshotAndThenRecords(t *testing.T) {
 	}
 	record := func(after Mark, entity, value string) Message {
 		r := Record{Mark: after.next(term, row(entity, value)), Term: term, Rows: row(entity, value)}
-		return Message{Kind: Append, Mark: after, Records: []Record{r}, Sure: r.Mark.At}
+		return Message{Kind: Append, Mark: after, Records: []Record{r}, Committed: r.Mark.At}
 	}
 	offer := Message{Kind: Offer, Try: 1, Mark: at10}
 	require.Equal(t, Filled, give(offer).Kind)
 	assert.Contains(t, give(Message{Kind: Piece, Try: 1, Number: 2}).Why, "piece 1 of the snapshot got lost")
 	assert.Contains(t, give(Message{Kind: Piece, Try: 1, Number: 1, Sum: 1}).Why, "corrupt")
 	assert.Contains(t, give(Message{Kind: Piece, Try: 2, Number: 1}).Why, "no such snapshot")
-	give(Message{Kind: Piece, Try: 1, Number: 1, Rows: append(row("x", "1"), row("y", "9")...), Whole: 10})
+	give(Message{Kind: Piece, Try: 1, Number: 1, Rows: append(row("x", "1"), row("y", "9")...), CompleteAt: 10})
 
 	r11 := record(at10, "x", "2")
 	r12 := record(r11.Records[0].Mark, "y", "")
@@ -172,7 +172,7 @@ func TestOwnersDiskFails(t *testing.T) {
 	a.wait(time.Second)
 	talk(a, b)
 	assert.Equal(t, map[string]string{"x": "1", "y": "3"}, b.rows)
-	assert.Zero(t, a.m.Unsure())
+	assert.Zero(t, a.m.UncommittedBytes())
 }
 
 // A silent standby holds up records until the log has taken it out, however long that takes (C1, C2).

@@ -17,7 +17,7 @@ func (s *shard) isAhead(msg *Message) bool {
 		return false
 	}
 	// An earlier message may have brought the term: a part of a long log, or the answer to Sync.
-	if !s.head.Term.Less(msg.Term) && (!msg.Doubts || s.head.Lags || !s.conflictsWith(msg.Records[first].Mark)) {
+	if !s.head.Term.Less(msg.Term) && (!msg.Unconfirmed || s.head.Lags || !s.conflictsWith(msg.Records[first].Mark)) {
 		return false
 	}
 	if msg.Records[first].Mark.At <= s.head.Applied.At {
@@ -29,7 +29,7 @@ func (s *shard) isAhead(msg *Message) bool {
 			last = r.Mark
 		}
 	}
-	if !msg.Doubts || last.At >= s.base.At && !s.has(last) {
+	if !msg.Unconfirmed || last.At >= s.base.At && !s.has(last) {
 		return false
 	}
 	differs := func(r Record) bool { return r.Mark.At == s.base.At && r.Mark != s.base }
