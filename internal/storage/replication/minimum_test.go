@@ -45,11 +45,11 @@ func TestStalledReplicaBlocksWritesUntilItAnswers(t *testing.T) {
 	assert.Equal(t, stores(a, b), a.lastAsked().Set)
 	assert.Equal(t, stores(b), a.lastAsked().Stalled)
 	assert.Contains(t, a.m.Blocked(here), "needs its replica on node b")
-	assert.Positive(t, a.m.UnsureBlocked())
+	assert.Positive(t, a.m.BlockedBytes())
 
 	settle(a, b)
 	assert.Empty(t, a.m.Blocked(here))
-	assert.Equal(t, a.end(), a.sure)
+	assert.Equal(t, a.end(), a.committed)
 }
 
 func TestOwnerYieldsIfItsReopenedDiskLacksACommittedRecord(t *testing.T) {
@@ -58,7 +58,7 @@ func TestOwnerYieldsIfItsReopenedDiskLacksACommittedRecord(t *testing.T) {
 	before := *a.head
 	a.set("x", "2")
 	talk(a, b)
-	require.Equal(t, a.end(), a.sure)
+	require.Equal(t, a.end(), a.committed)
 
 	a.head, a.rows["x"] = &before, "1"
 	a.step(Lost{})
@@ -111,7 +111,7 @@ func TestDelayedRefusalDoesNotEvictARebuiltReplica(t *testing.T) {
 	refuse := func(number uint64) {
 		a.asked = nil
 		a.step(Received{From: c.self, Message: &Message{
-			Kind: Refused, Place: here, Term: a.head.Term, Why: corrupt, Lost: true, Number: number,
+			Kind: Refused, Place: here, Term: a.head.Term, Why: reasonCorrupt, Lost: true, Number: number,
 		}})
 	}
 	refuse(10)
@@ -129,16 +129,16 @@ func TestRepeatedOfferIsRefusedAfterADiskFailure(t *testing.T) {
 		Kind: Offer, Place: here, Term: a.head.Term, Try: 9, Task: 12, Resume: true,
 		Mark: c.m.shards[here].mark(c.end()),
 	}}
-	answer := func() Kind {
+	reply := func() Kind {
 		c.out = nil
 		c.step(offer)
 		return c.out[len(c.out)-1].Message.Kind
 	}
-	require.Equal(t, Filled, answer())
-	require.Equal(t, Filled, answer())
+	require.Equal(t, Filled, reply())
+	require.Equal(t, Filled, reply())
 	c.step(Lost{})
 	c.load()
-	assert.Equal(t, Refused, answer())
+	assert.Equal(t, Refused, reply())
 }
 
 func TestSalvagePrefersNeitherALaggingNorACorruptReplica(t *testing.T) {
@@ -149,11 +149,11 @@ func TestSalvagePrefersNeitherALaggingNorACorruptReplica(t *testing.T) {
 	c.to(b)
 	b.to(c)
 	require.EqualValues(t, 2, c.head.Term.Epoch)
-	remains := func(s *site) Remains { return Remains{Store: s.store, Copies: []Kept{{Place: here, Head: *s.head}}} }
+	remains := func(s *site) Remains { return Remains{Store: s.store, Replicas: []Kept{{Place: here, Head: *s.head}}} }
 	assert.Equal(t, 1, Salvaged([]Remains{remains(c), remains(a)}).Best[here].From)
 
 	damaged := remains(a)
-	damaged.Copies[0].Head.Corrupt = true
+	damaged.Replicas[0].Head.Corrupt = true
 	assert.Equal(t, 1, Salvaged([]Remains{damaged, remains(a)}).Best[here].From)
 }
 
@@ -193,7 +193,7 @@ func TestSourceIsVerifiedForAReplicaThatIsAlmostComplete(t *testing.T) {
 	a, b, c, set := withFormer(t)
 	set.Second, set.Task = c.store, 12
 	tell(1, set, a, b, c)
-	c.m.shards[here].head.Whole = c.end() + 1
+	c.m.shards[here].head.CompleteAt = c.end() + 1
 	for range 2 {
 		a.wait(100 * time.Millisecond)
 		talk(a, b)

@@ -58,7 +58,7 @@ func manyPairs(t *testing.T, shards int) (a, b *site, places []Place) {
 	var empty Loaded
 	for i := range sharding.ShardID(shards) {
 		places = append(places, Place{ev.Type, i})
-		empty.Copies = append(empty.Copies, Kept{Place: places[i]})
+		empty.Replicas = append(empty.Replicas, Kept{Place: places[i]})
 		ev.Records = append(ev.Records, protocol.ShardRecord{
 			Shard: i, State: protocol.Homed, Owner: a.self, Epoch: 1,
 			Copies: &protocol.Copies{Set: stores(a, b), Standby: b.store},
@@ -85,7 +85,7 @@ func TestBurstEvictsNoStandby(t *testing.T) {
 			l, rows := link{from: a, to: b}, []Row{{Entity: "x", Value: make([]byte, c.size)}}
 			for range 2 * time.Second / step {
 				for _, p := range places {
-					if s := a.m.shards[p]; s.owner.sure == s.end() {
+					if s := a.m.shards[p]; s.owner.committed == s.end() {
 						for range burst / c.shards / c.size {
 							a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
 						}
@@ -97,7 +97,7 @@ func TestBurstEvictsNoStandby(t *testing.T) {
 			}
 			require.Zero(t, len(a.asked), "requests to evict")
 			for _, p := range places {
-				require.Greater(t, a.m.shards[p].owner.sure, Position(1), p)
+				require.Greater(t, a.m.shards[p].owner.committed, Position(1), p)
 			}
 		})
 	}
@@ -109,7 +109,7 @@ func TestCommonStallEvictsNoStandby(t *testing.T) {
 	const stall = 1200 * time.Millisecond
 	resume := func(s *site) {
 		s.hangs = false
-		s.step(Written{len(s.m.writing)})
+		s.step(Written{len(s.m.pending)})
 	}
 	for _, together := range []bool{true, false} {
 		t.Run(fmt.Sprint("together ", together), func(t *testing.T) {
@@ -127,7 +127,7 @@ func TestCommonStallEvictsNoStandby(t *testing.T) {
 			resume(b)
 			talk(a, b)
 			require.Zero(t, len(a.asked), "requests to evict")
-			require.Equal(t, a.end(), a.sure)
+			require.Equal(t, a.end(), a.committed)
 
 			a.wait(11 * time.Second)
 			talk(a, b)
@@ -149,7 +149,7 @@ func TestBurstEvictsSilentStandby(t *testing.T) {
 	require.Equal(t, len(places), len(a.asked))
 }
 
-// The connection is slow, or pauses for less than the patience. The time that a shard waits behind others does not
+// The connection is slow, or pauses for less than the timeout. The time that a shard waits behind others does not
 // count as silence, even after the pause has made it resend.
 func TestPauseInBurstEvictsNoStandby(t *testing.T) {
 	const burst, step = 56 << 20, 25 * time.Millisecond
@@ -167,7 +167,7 @@ func TestPauseInBurstEvictsNoStandby(t *testing.T) {
 			for _, p := range places {
 				a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
 			}
-			for passed := step; a.m.Unsure() > 0 && passed < 10*time.Second; passed += step {
+			for passed := step; a.m.UncommittedBytes() > 0 && passed < 10*time.Second; passed += step {
 				a.now, b.now = a.now.Add(step), b.now.Add(step)
 				a.step(Ticked{})
 				if l.enqueue(); passed > c.pause {
@@ -175,7 +175,7 @@ func TestPauseInBurstEvictsNoStandby(t *testing.T) {
 				}
 				require.Zero(t, len(a.asked), "requests to evict after %v", passed)
 			}
-			require.Zero(t, a.m.Unsure())
+			require.Zero(t, a.m.UncommittedBytes())
 		})
 	}
 }
@@ -189,7 +189,7 @@ func TestBurstEvictsOnlyTheSilentReplica(t *testing.T) {
 	for passed := step; len(a.asked) == 0; passed += step {
 		require.Less(t, passed, 2*time.Second)
 		for _, p := range places {
-			if s := a.m.shards[p]; s.owner.sure == s.end() {
+			if s := a.m.shards[p]; s.owner.committed == s.end() {
 				a.step(Appended{Place: p, Epoch: 1, Rows: rows, Batched: true})
 			}
 		}
@@ -221,7 +221,7 @@ func TestOnlyLostRecordsAreResent(t *testing.T) {
 				a.to(b)
 			}
 			require.Equal(t, len(places), records)
-			require.Zero(t, a.m.Unsure())
+			require.Zero(t, a.m.UncommittedBytes())
 			require.Empty(t, a.asked)
 		})
 	}
@@ -254,6 +254,6 @@ func TestSilentReplicasThatHoldTheWindowEvictNoOthers(t *testing.T) {
 			require.Less(t, int(asked.Shard), silent)
 		}
 		last := a.m.shards[places[39]]
-		require.Equal(t, last.end(), last.owner.sure)
+		require.Equal(t, last.end(), last.owner.committed)
 	}
 }
