@@ -210,7 +210,8 @@ golden: ## regenerate the golden files and the generated pages of the manual; re
 	$(TEST) ./internal/config -update
 	$(TEST) ./host -run RulesAreDocumented -update
 	$(TEST) ./internal/cli -run TestComparePage -update-compare
-	$(TEST) ./internal/placement/coordinator ./internal/entity/region -run 'Scripts|Stories' -rewrite
+	$(TEST) ./internal/placement/coordinator ./internal/placement/session ./internal/entity/region \
+		-run 'Scripts|Stories' -rewrite
 
 manifests: ## regenerate the plain Kubernetes manifest and the chart's monitoring files (needs helm)
 	ALL_CONTAINERS=1 $(TEST) ./packaging -count=1 -short -run TestGenerated -update

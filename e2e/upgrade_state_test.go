@@ -3,14 +3,18 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/strategies"
 )
 
 // A cluster without standbys is upgraded node by node under load. Its shards get standbys meanwhile, and then outlive
@@ -56,6 +60,7 @@ func TestReleasedState(t *testing.T) {
 			n.awaitReady()
 		}
 		a.awaitVersion()
+		a.awaitDefaultStrategies()
 		require.NoError(t, a.command("cluster", "reshard", "counter", "--wait", "80s"))
 		require.NoError(t, a.command("cluster", "drain", "a"))
 		b.awaitWithout(a)
@@ -67,4 +72,26 @@ func TestReleasedState(t *testing.T) {
 			require.Equal(t, [2]int{1, i}, [2]int{got.Version, got.Doc})
 		}
 	}
+}
+
+// awaitDefaultStrategies waits until each type runs this release's built-in module, with the limits of the files.
+func (n *node) awaitDefaultStrategies() {
+	eventually(n.c.t, "the strategies are those of this release", func() error {
+		var v struct {
+			Strategies []struct {
+				Source, Digest string
+				Drift          []any
+			}
+		}
+		if err := n.get("/cluster/strategies", &v); err != nil || len(v.Strategies) == 0 {
+			return cmp.Or(err, errNotYet)
+		}
+		for _, s := range v.Strategies {
+			_, digest, _ := strategies.Builtin(strings.TrimPrefix(s.Source, "builtin:"))
+			if s.Digest != digest || len(s.Drift) > 0 {
+				return fmt.Errorf("a type has %+v", s)
+			}
+		}
+		return nil
+	})
 }

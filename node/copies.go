@@ -13,7 +13,7 @@ func (n *Node) openCopies(disk *pebblestore.Store) (*replica.Store, error) {
 	limits := n.cfg.Migration
 	return replica.Open(replica.Config{
 		Machine: replication.Config{
-			Self: n.self, AtOnce: limits.MaxAtOnce, MaxLog: int64(limits.PauseLog), MaxTail: int64(limits.CatchUpLog),
+			Self: n.self, MaxJoins: limits.MaxAtOnce, MaxLog: int64(limits.PauseLog), MaxTail: int64(limits.CatchUpLog),
 		},
 		Limits: replica.Limits{
 			Rate:         int64(limits.Rate),

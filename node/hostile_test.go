@@ -37,6 +37,7 @@ func (f *fleet) stranger(to ...*member) *transport.Transport { return f.stranger
 func (f *fleet) strangerWith(h transport.Handler, to ...*member) *transport.Transport {
 	f.t.Helper()
 	s, err := transport.New(transport.Config{
+		Versions:  transport.Versions{Oldest: protocol.OldestPeer, Newest: protocol.Newest},
 		Network:   bubble.Network(f.t, "stranger"),
 		Self:      sharding.Member{Node: "hostile", Incarnation: sharding.NewIncarnation()},
 		Label:     to[0].cfg.Cluster,

@@ -88,7 +88,7 @@ unraced_tests_of() {
 }
 
 compute_packages() {
-  go list ./host/internal/... ./internal/placement/{coordinator,insync,load,metadata} \
+  go list ./host/internal/... ./internal/placement/{coordinator,insync,load,metadata,session} \
     ./internal/cluster/{bootstrap,raftaddr} \
     ./internal/{protocol,protocol/decision,encoding/jsonvalue,entity/region,storage/replication,strategy/rollout}
 }
@@ -96,7 +96,8 @@ compute_packages() {
 # other_packages prints the packages that no other row of CI covers, the slowest first.
 other_packages() {
   go list ./node ./internal/cli ./host ./host/harness ./... |
-    grep -vxFf <(raced_packages; compute_packages; go list ./internal/testkit/faultsim ./e2e ./e2e/fleet ./packaging/...)
+    grep -vxFf <(raced_packages; compute_packages
+      go list ./internal/testkit/faultsim ./e2e ./e2e/fleet ./packaging/...)
 }
 
 # The Go release of `make dist` and of the race detector. The other rows use the installed one.

@@ -80,7 +80,8 @@ func TestLibraries(t *testing.T) {
 			t.Skip("no -go-module: it takes long to build and to compile")
 		}
 		path := filepath.Join(t.TempDir(), "conformance.wasm")
-		build := exec.Command("go", "build", "-buildmode=c-shared", "-o", path, "../../internal/testkit/conformance/guest")
+		build := exec.Command("go", "build", "-buildmode=c-shared", "-o", path,
+			"../../internal/testkit/conformance/guest")
 		build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 		out, err := build.CombinedOutput()
 		require.NoError(t, err, "%s", out)

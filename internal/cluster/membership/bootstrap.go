@@ -30,8 +30,8 @@ const (
 	soughtTTL            = 5 * time.Second // how long a cluster's attempt to reach a server here blocks the bootstrap
 )
 
-// bootstrapper runs this coordinator's side of the bootstrap protocol (internal/cluster/bootstrap). It keeps replying to other
-// coordinators for as long as the node runs.
+// bootstrapper runs this coordinator's side of the bootstrap protocol (internal/cluster/bootstrap). It keeps replying
+// to other coordinators for as long as the node runs.
 type bootstrapper struct {
 	self       sharding.Member
 	server     sharding.Incarnation

@@ -223,7 +223,7 @@ func (u *Upgrader) activate(ctx context.Context) error {
 			return err
 		}
 	}
-	return u.raft.WhileSeated(ctx, func(servers []sharding.Incarnation) error {
+	return u.raft.WithServers(ctx, func(servers []sharding.Incarnation) error {
 		at, err := u.evaluateFor(ctx, servers)
 		if err != nil || at.Next == 0 {
 			return err

@@ -184,7 +184,7 @@ func TestRetiredTakesNothingNew(t *testing.T) {
 	assert.Equal(t, []sharding.NodeID{"b", "c"}, told.routed())
 }
 
-// The steward of raft hears since when a server is away, and who leaves or ends. That goes with the member.
+// The reconciler of raft hears since when a server is away, and who leaves or ends. That goes with the member.
 func TestServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, told, a, b, c := trio(t)

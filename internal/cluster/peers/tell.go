@@ -47,7 +47,7 @@ type news uint8
 const (
 	addresses  news = 1 << iota // to the transport: where the others are
 	statuses                    // to the coordinator: who is up, and how far away
-	servers                     // to raft's steward: which coordinators there are
+	servers                     // to raft's reconciler: which coordinators there are
 	membership                  // to the regions: register again, somebody may have missed it
 	routees                     // to the routers: who may be sent messages, and who answers no more
 
@@ -62,7 +62,7 @@ func (p *Peers) TellTo(a Audience) {
 	p.tell(everything)
 }
 
-// TellServers tells raft's steward again: how long a server has been away counts there.
+// TellServers tells raft's reconciler again: how long a server has been away counts there.
 func (p *Peers) TellServers() { p.tell(servers) }
 
 // TellStatuses tells the coordinator again: network coordinates change without any other sign.

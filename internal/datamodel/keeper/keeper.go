@@ -1,8 +1,8 @@
 // Package keeper is the contract between package durable and the two runtimes that host its entities: a node
 // (internal/entity/durablehost) and the test kit (durable/durabletest). It imports no runtime.
 //
-// A keeper is the state machine of one entity that keeps state: a message goes in, and rows and outputs come out. Host is
-// the other direction.
+// A keeper is the state machine of one entity that keeps state: a message goes in, and rows and outputs come out. Host
+// is the other direction.
 package keeper
 
 import (

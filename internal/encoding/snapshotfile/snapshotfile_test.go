@@ -59,7 +59,8 @@ func TestInputsAsTheyAreSaved(t *testing.T) {
 	_, err = Parse(wide[2:])
 	require.ErrorContains(t, err, "UTF-16 without a byte-order mark")
 	_, err = Parse([]byte(strings.ReplaceAll(text, "ö", "\xf6")))
-	require.EqualError(t, err, "the input is not good JSON: line 1, column 21: the byte F6 is not UTF-8: save the file as UTF-8")
+	require.EqualError(t, err,
+		"the input is not good JSON: line 1, column 21: the byte F6 is not UTF-8: save the file as UTF-8")
 	_, err = Parse([]byte("{“nodes”:[]}"))
 	require.ErrorContains(t, err, "typographic quote")
 	_, err = Parse([]byte(`{"nodes":["a"],"weight":3}`))

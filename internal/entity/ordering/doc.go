@@ -1,6 +1,7 @@
 // Package ordering keeps one sender's messages to one shard in order while the shard moves between owners. It holds
-// the state and makes the decisions. Its caller, internal/entity/region, owns the queues and sends the frames, and must not be
-// imported here. Nothing here has a clock, goroutine or network. Rules I11 and I12 are in docs/internals/invariants.md.
+// the state and makes the decisions. Its caller, internal/entity/region, owns the queues and sends the frames, and
+// must not be imported here. Nothing here has a clock, goroutine or network. Rules I11 and I12 are in
+// docs/internals/invariants.md.
 //
 // # Terms
 //
@@ -50,6 +51,6 @@
 // number, but not below one that was skipped without a confirmed notice and may still arrive.
 //
 // After a grant without a handoff, such as a failover, the new owner does not know the last numbers. So it refuses the
-// messages that an owner in between may have overtaken ([Overtaken]). internal/entity/region/split.go extends the order from a
-// shard to its child.
+// messages that an owner in between may have overtaken ([Overtaken]). internal/entity/region/split.go extends the
+// order from a shard to its child.
 package ordering

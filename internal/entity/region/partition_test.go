@@ -11,13 +11,6 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// partitioned is a session.PartitionChanged.
-type partitioned []sharding.Member
-
-func (partitioned) RegionEvent() {}
-
-func (p partitioned) Partitioned() []sharding.Member { return p }
-
 // An ask waits for the failover of an owner without a stream, unless this node is partitioned from that owner.
 func TestAPartitionedNodeRefusesAsksForAnUnreachableOwner(t *testing.T) {
 	self, owner := member("a"), member("b")
@@ -27,7 +20,7 @@ func TestAPartitionedNodeRefusesAsksForAnUnreachableOwner(t *testing.T) {
 		records := []protocol.ShardRecord{{State: protocol.Homed, Owner: owner, Epoch: 1}}
 		r.Step(at, session.MapChanged{Records: records})
 		r.Step(at, down)
-		r.Step(at, partitioned{self})
+		r.Step(at, session.PartitionChanged{Members: []sharding.Member{self}})
 		r.Submit(at, &Submitted{Mode: protocol.Tell, Entity: "e"}, nil)
 		r.Submit(at, &Submitted{Mode: protocol.Ask, Ask: 7, Entity: "e", Deadline: at.Add(time.Minute)}, nil)
 		for _, c := range r.Step(at.Add(time.Millisecond), Ticked{}) {

@@ -157,9 +157,9 @@ func (r *Region) Step(at sharding.Instant, ev Event) []Command {
 	case session.MemberGone:
 		r.memberGone(ev.Member)
 	case session.PartitionChanged:
-		r.peers.partitioned = ev.Partitioned()
+		r.peers.partitioned = ev.Members
 		for i := range r.shards {
-			r.shards[i].notePartition(ev.Partitioned())
+			r.shards[i].notePartition(ev.Members)
 		}
 	case session.MapChanged:
 		r.mapChanged(ev)

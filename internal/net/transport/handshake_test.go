@@ -93,7 +93,7 @@ func TestHandshakeRefuses(t *testing.T) {
 		{"raft from a node that cannot lead", changes{ca.secure}, changes{roles("compute"), ca.secure}, Raft, "",
 			ReasonRole, `"coordinator"`},
 		{"no common version", changes{versions(2, 3)}, changes{versions(1, 1)}, Data, "", ReasonVersion,
-			"one version at a time"},
+			"stop all nodes and start them on the newer release"},
 	} {
 		bubble.Run(t, tc.name, func(t *testing.T) {
 			var strangers atomic.Int32

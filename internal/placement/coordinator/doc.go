@@ -4,10 +4,10 @@
 // output; internal/cluster/control carries out commands and logs. It imports only pure packages, some of which
 // are under internal/.
 //
-// The state is implemented by internal/placement/metadata, whose comment defines the terms. It also chooses the successor
-// of a failed owner: the healthiest in-sync replica. All other owners are proposed by internal/placement/scheduler, which
-// sees the machine through view.go. This package only proposes entries, so an edit here needs a cluster version only
-// if it writes a new kind of entry or message, or a new field of an entry.
+// The state is implemented by internal/placement/metadata, whose comment defines the terms. It also chooses the
+// successor of a failed owner: the healthiest in-sync replica. All other owners are proposed by
+// internal/placement/scheduler, which sees the machine through view.go. This package only proposes entries, so an edit
+// here needs a cluster version only if it writes a new kind of entry or message, or a new field of an entry.
 //
 // The log gives a shard one owner at a time. The leader makes sure that the last one has stopped before it proposes
 // to remove it: either that node says so (handoff.go, members.go), or its lease has expired or been revoked (leases.go,

@@ -13,8 +13,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// work does one round of what owners do. As package replication does, it keeps a spare replica for each standby that is not
-// in sync yet, and for the minimum. Copies to the named nodes fail. check is called after each request.
+// work does one round of what owners do. As package replication does, it keeps a spare replica for each standby that
+// is not in sync yet, and for the minimum. Copies to the named nodes fail. check is called after each request.
 func (k *ruled) work(check func(), failing ...sharding.NodeID) {
 	k.at = k.at.Add(time.Second)
 	k.do(Ticked{Wall: 1})

@@ -1,6 +1,7 @@
 // Package insync computes the in-sync set that a shard's owner asks the leader for: the stores that must have each
-// write before it is acknowledged. Real owners (internal/storage/replication) and predicted ones (internal/simulator/model) share it.
-// Package metadata defines the terms, and chooses a successor from the set. protocol.Copies explains its own fields.
+// write before it is acknowledged. Real owners (internal/storage/replication) and predicted ones
+// (internal/simulator/model) share it. Package metadata defines the terms, and chooses a successor from the set.
+// protocol.Copies explains its own fields.
 package insync
 
 import (

@@ -1,7 +1,8 @@
 // Package lease decides until when a member, which is one process of a node, may serve the shards that it owns. The
 // leader gives a shard to another member only after that time, or once the owner has stopped, so two never serve it at
 // once. Nothing here has a clock, goroutine or network. Rule I7 is in docs/internals/invariants.md. The rules O1 to O5
-// (owner), V1, V2 (voter) and L1 (leader) are in internal/placement/spin/lease.pml. The log lists the registered members.
+// (owner), V1, V2 (voter) and L1 (leader) are in internal/placement/spin/lease.pml. The log lists the registered
+// members.
 //
 // To take a shard from an owner that may be running, the leader fences it with a log entry. The index of that entry
 // is the fence. A lease covers a shard if it lets the owner serve it. The shard map tells all nodes of the owners.
@@ -17,8 +18,9 @@
 // # The short lease
 //
 // This second lease lets a shard fail over long before the first expires. [Holder] is the owner's side, [Voter] the
-// grantor's, and internal/placement/spin/lease.pml checks their rules. Below, D is its duration, and F the highest fence that
-// the leader has sent to a voter for this owner. A node pings only while it needs the lease, so idling costs little.
+// grantor's, and internal/placement/spin/lease.pml checks their rules. Below, D is its duration, and F the highest
+// fence that the leader has sent to a voter for this owner. A node pings only while it needs the lease, so idling
+// costs little.
 //
 // The lease voters are the members that run Raft's voters, as listed by a log entry. With fewer than three, only the
 // long lease applies. Otherwise a shard needs both if another node can reach its stored state. Its owner pings the

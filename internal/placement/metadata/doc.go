@@ -1,7 +1,8 @@
 // Package metadata is the state that Raft replicates: which nodes are in the cluster, who owns each shard, and where
-// its replicas are. The leader (internal/placement/coordinator) reads it and proposes log entries. Only [State.Apply] and
-// [State.Restore] change it. Callers must not change what a method returns. Reads fill caches, so only one goroutine
-// may use a State. docs/internals has the numbered rules: I1 and so on in invariants.md, C1 in replication.md.
+// its replicas are. The leader (internal/placement/coordinator) reads it and proposes log entries. Only [State.Apply]
+// and [State.Restore] change it. Callers must not change what a method returns. Reads fill caches, so only one
+// goroutine may use a State. docs/internals has the numbered rules: I1 and so on in invariants.md, C1 in
+// replication.md.
 //
 // # Terms
 //

@@ -29,8 +29,9 @@ type releasedLog struct {
 	}
 }
 
-// TestReleasedLogs replays what TestRecordLogs in internal/testkit/faultsim wrote at each release. If it fails, servers of
-// that release and of this one would disagree. Put the change behind a cluster version, and never record a file again.
+// TestReleasedLogs replays what TestRecordLogs in internal/testkit/faultsim wrote at each release. If it fails,
+// servers of that release and of this one would disagree. Put the change behind a cluster version, and never record a
+// file again.
 func TestReleasedLogs(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.logs.gz")
 	require.NoError(t, err)

@@ -8,8 +8,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// The state of a shard can be in several stores: its in-sync set. Package replication keeps them equal, and the log says
-// which they are. The leader only says where a copy is wanted. The owner makes it, and asks for each change of the
+// The state of a shard can be in several stores: its in-sync set. Package replication keeps them equal, and the log
+// says which they are. The leader only says where a copy is wanted. The owner makes it, and asks for each change of the
 // set (C2), except that a store which is evicted or given up leaves it without a request.
 //
 // A move is a copy and then a handoff. Each step is in the log, so any leader knows the next one:

@@ -8,17 +8,10 @@ import (
 )
 
 // PartitionChanged is the event that tells regions which members have the condition protocol.FaultPartition.
-type PartitionChanged interface {
-	RegionEvent
-	// Partitioned returns those members, in order.
-	Partitioned() []sharding.Member
-}
+type PartitionChanged struct{ Members []sharding.Member } // in order
 
-type partitionChanged struct{ Members []sharding.Member }
-
-func (partitionChanged) RegionEvent() {}
-
-func (e partitionChanged) Partitioned() []sharding.Member { return e.Members }
+// RegionEvent marks it as one.
+func (PartitionChanged) RegionEvent() {}
 
 // notifyPartition tells the regions if the partitioned members have changed.
 func (s *Session) notifyPartition() {
@@ -31,6 +24,6 @@ func (s *Session) notifyPartition() {
 	slices.SortFunc(members, protocol.CompareMembers)
 	if !slices.Equal(members, s.partitioned) {
 		s.partitioned = members
-		s.emit(ToRegion{Event: partitionChanged{members}})
+		s.emit(ToRegion{Event: PartitionChanged{members}})
 	}
 }

@@ -1,8 +1,8 @@
 // Package remote calls the code of a service over HTTP.
 //
 // A call writes its request and reads the answer on the caller's goroutine. http.Transport would hand both to
-// goroutines of the connection, and a single caller would wait for those on every turn: in BenchmarkCall, its round trip
-// takes about 1.7 times as long. The package starts no goroutine, follows no redirect and uses no proxy.
+// goroutines of the connection, and a single caller would wait for those on every turn: in BenchmarkCall, its round
+// trip takes about 1.7 times as long. The package starts no goroutine, follows no redirect and uses no proxy.
 package remote
 
 import (

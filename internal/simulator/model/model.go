@@ -96,6 +96,12 @@ func Restore(ctx context.Context, from *coordinator.Capture, strategies Strategi
 		return nil, err
 	}
 	state := machine.State()
+	if state.Created() && state.Version() < protocol.OldestPeer { // an older release has saved it
+		state.Apply(state.Index()+1, state.LastTerm(), &protocol.Entry{
+			Kind: protocol.KindActivateVersion, Term: state.LastTerm(),
+			ActivateVersion: &protocol.ActivateVersion{Version: protocol.OldestPeer, Whole: true},
+		})
+	}
 	for _, t := range state.Types() {
 		count, _ := state.NumShards(t)
 		if loads := len(from.Loads[t]); loads != int(count) {

@@ -80,6 +80,7 @@ func (m *Model) insert(n *Node) {
 func (m *Model) register(n *Node, owned []protocol.TypeShards) {
 	m.step(coordinator.MemberSeen{Member: n.Member, Coord: n.coord, Status: n.status})
 	msg := &protocol.Register{Info: n.Info, Regions: n.regions, Owned: owned, Applied: m.State.Revision()}
+	msg.Info.MaxWire = max(msg.Info.MaxWire, m.State.Version()) // Restore may have raised the version
 	if n.Change == Added && !n.Info.Store.IsZero() {
 		msg.Count = &protocol.StoreCount{}
 	}

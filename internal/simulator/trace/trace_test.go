@@ -67,7 +67,8 @@ var forms = map[string]string{
 	"title":               "sep=,\nOrders, by \"time\"\n\n# exported\n" + plain + ",,,\n\n",
 	"concatenated":        strings.Replace(plain, "2,zoë", "\ufefftime,entity,count,bytes\n2,zoë", 1),
 	"spaces":              strings.ReplaceAll(plain, ",", " , "),
-	"semicolons":          "time;entity;count;bytes\n0,0;zoë;1,5;1.000\n1,25;bob;2.000;64\n2,5;zoë;3;2 500\n3;bob;4;-\n",
+	"semicolons": "time;entity;count;bytes\n0,0;zoë;1,5;1.000\n" +
+		"1,25;bob;2.000;64\n2,5;zoë;3;2 500\n3;bob;4;-\n",
 	"quotes and others": "Note,\"Size\",Entity ID,Messages,@timestamp\n\"a,\n\"\"b\"\"\",\"1,000\",\"zoë\",1.5,0\n" +
 		",64,bob,\"2,000.0\",1\n,2.5E+03,zoë,3,2\n,,bob,4,3,\n",
 	"exponents": "time;entity;count;bytes\n0;zoë;1.500E+00;1000\n1;bob;2.000E+03;64\n" +

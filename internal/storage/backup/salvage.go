@@ -71,7 +71,7 @@ func belongTogether(stores []*pebblestore.Stopped) error {
 			}
 			if a.Store == b.Store {
 				return fmt.Errorf("%q and %q are two states of one store, with copies of %d and of %d shards: leave "+
-					"out the one that did not serve last", a.Dir, b.Dir, len(a.Copies), len(b.Copies))
+					"out the one that did not serve last", a.Dir, b.Dir, len(a.Replicas), len(b.Replicas))
 			}
 		}
 	}

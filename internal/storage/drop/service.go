@@ -1,8 +1,8 @@
 // Package drop deletes types that were removed from node.toml.
 //
-// The leader commits the decision as a tombstone (internal/placement/metadata/drop.go), which reaches every node with the
-// shard map. Each node then deletes what it has on its own disk, and each node with postgres.url deletes the rows in
-// the database. Deletions are idempotent and are retried until they succeed, also after a restart.
+// The leader commits the decision as a tombstone (internal/placement/metadata/drop.go), which reaches every node with
+// the shard map. Each node then deletes what it has on its own disk, and each node with postgres.url deletes the rows
+// in the database. Deletions are idempotent and are retried until they succeed, also after a restart.
 //
 // Goroutines: Run uses one for the disk and one for the database, so that neither waits for the other.
 package drop

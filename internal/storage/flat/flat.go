@@ -84,7 +84,7 @@ func AppendRecords(b []byte, records []replication.Record) []byte {
 // AppendHead appends a replica's head.
 func AppendHead(b []byte, h *replication.Head) []byte {
 	b = appendFlags(appendMark(appendTerm(b, h.Term), h.Applied), h.Filling, h.Corrupt, h.Lags)
-	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.Whole)), h.Life), h.Number)
+	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.CompleteAt)), h.Life), h.Number)
 	return binary.LittleEndian.AppendUint64(b, uint64(h.Lineage))
 }
 
@@ -211,7 +211,7 @@ func (r *Reader) Records() []replication.Record {
 func (r *Reader) Head() *replication.Head {
 	h := &replication.Head{Term: r.term(), Applied: r.mark()}
 	r.flags(&h.Filling, &h.Corrupt, &h.Lags)
-	h.Whole, h.Life, h.Number = replication.Position(r.Number()), r.Number(), r.Number()
+	h.CompleteAt, h.Life, h.Number = replication.Position(r.Number()), r.Number(), r.Number()
 	h.Lineage = replication.Lineage(r.fixed())
 	return h
 }

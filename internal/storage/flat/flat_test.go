@@ -97,15 +97,17 @@ func TestEveryFieldIsEncoded(t *testing.T) {
 func TestFormatIsStable(t *testing.T) {
 	term := replication.Term{Epoch: 3, Turn: 1}
 	frame := frameOf(&replication.Message{
-		Kind: replication.Append, Place: replication.Place{Type: "t", Shard: 7}, Term: term, Mark: replication.Mark{At: 4, Hash: 5},
-		Sure: 2, Tail: true,
+		Kind: replication.Append, Place: replication.Place{Type: "t", Shard: 7}, Term: term,
+		Mark:      replication.Mark{At: 4, Hash: 5},
+		Committed: 2, Tail: true,
 		Records: []replication.Record{{Mark: replication.Mark{At: 5, Hash: 6}, Term: term, Rows: []replication.Row{
 			{Entity: "e", Key: []byte("k"), Value: []byte("v")}, {Entity: "e", Key: []byte("d")},
 		}}},
 	})
 	require.Equal(t, "08"+"0174"+"28000000"+"0107030100"+"040500000000000000"+"020008"+"01"+"050600000000000000"+
 		"0301"+"02"+"0265016b0276"+"00016400", fmt.Sprintf("%x", frame))
-	head := &replication.Head{Term: term, Applied: replication.Mark{At: 4, Hash: 5}, Corrupt: true, Whole: 6, Life: 7, Number: 8}
+	head := &replication.Head{Term: term, Applied: replication.Mark{At: 4, Hash: 5}, Corrupt: true,
+		CompleteAt: 6, Life: 7, Number: 8}
 	require.Equal(t, "0301"+"040500000000000000"+"02060708"+"0000000000000000",
 		fmt.Sprintf("%x", AppendHead(nil, head)))
 }

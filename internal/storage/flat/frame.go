@@ -21,14 +21,15 @@ import (
 func appendMessage(b []byte, m *replication.Message) []byte {
 	b = append(appendBytes(b, m.Place.Type), 0, 0, 0, 0)
 	start := len(b)
-	extended := m.Task|m.Sum|uint64(m.Whole) != 0 || len(m.Rows)+len(m.Why)+len(m.Traces) > 0
+	extended := m.Task|m.Sum|uint64(m.CompleteAt) != 0 || len(m.Rows)+len(m.Why)+len(m.Traces) > 0
 	b = appendTerm(binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Kind)), uint64(m.Place.Shard)), m.Term)
 	b = appendMark(binary.AppendUvarint(b, m.Try), m.Mark)
-	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Sure)), m.Number)
-	b = AppendRecords(appendFlags(b, m.Doubts, m.Resume, m.Intact, m.Tail, m.Lost, m.Lags, extended), m.Records)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(m.Committed)), m.Number)
+	b = AppendRecords(appendFlags(b, m.Unconfirmed, m.Resume, m.Intact, m.Tail, m.Lost, m.Lags, extended), m.Records)
 	if extended {
 		b = binary.LittleEndian.AppendUint64(appendRows(binary.AppendUvarint(b, m.Task), m.Rows), m.Sum)
-		b = binary.AppendUvarint(appendBytes(binary.AppendUvarint(b, uint64(m.Whole)), m.Why), uint64(len(m.Traces)))
+		b = binary.AppendUvarint(appendBytes(binary.AppendUvarint(b, uint64(m.CompleteAt)), m.Why),
+			uint64(len(m.Traces)))
 		for _, t := range m.Traces {
 			b = appendBytes(binary.AppendUvarint(b, uint64(t.At)), t.Trace)
 		}
@@ -45,18 +46,19 @@ func (r *Reader) message(m *replication.Message) {
 		r.fail()
 	}
 	m.Kind, m.Place.Shard = replication.Kind(kind), sharding.ShardID(shard)
-	m.Term, m.Try, m.Mark, m.Sure = r.term(), r.Number(), r.mark(), replication.Position(r.Number())
+	m.Term, m.Try, m.Mark, m.Committed = r.term(), r.Number(), r.mark(), replication.Position(r.Number())
 	m.Number = r.Number()
 	var extended bool
-	r.flags(&m.Doubts, &m.Resume, &m.Intact, &m.Tail, &m.Lost, &m.Lags, &extended)
+	r.flags(&m.Unconfirmed, &m.Resume, &m.Intact, &m.Tail, &m.Lost, &m.Lags, &extended)
 	if len(r.rest) > 1 {
 		r.rest = bytes.Clone(r.rest)
 	}
 	if m.Records = r.Records(); extended {
 		m.Task, m.Rows, m.Sum = r.Number(), r.rows(), r.fixed()
-		m.Whole, m.Why = replication.Position(r.Number()), string(r.bytes())
+		m.CompleteAt, m.Why = replication.Position(r.Number()), string(r.bytes())
 		for range r.Count(2) {
-			m.Traces = append(m.Traces, replication.RecordTrace{At: replication.Position(r.Number()), Trace: string(r.bytes())})
+			m.Traces = append(m.Traces,
+				replication.RecordTrace{At: replication.Position(r.Number()), Trace: string(r.bytes())})
 		}
 	}
 	if r.More() || r.rowBytes > maxRowBytes {

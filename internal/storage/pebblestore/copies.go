@@ -21,7 +21,9 @@ import (
 
 // Attach gives the copies that the store has, and the function that takes the machine's writes. done tells how many
 // of those are done in all, or that the rest is lost: then the machine has to attach anew.
-func (s *Store) Attach(done func(journal.Position, error)) (kept []replication.Kept, put func(*replication.Write), err error) {
+func (s *Store) Attach(done func(journal.Position, error)) (
+	kept []replication.Kept, put func(*replication.Write), err error,
+) {
 	t := s.queue.Tail(journal.Place{Shard: 1}, 0, done)
 	s.queue.Hand(t, 0) // first: a database that fails from now on ends it
 	db, release, err := s.hold()

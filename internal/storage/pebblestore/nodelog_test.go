@@ -62,7 +62,8 @@ func (m *modelReplica) next(p journal.Place, random *rand.Rand) *replication.Wri
 	for range random.IntN(4) {
 		size := []int{1, 100, maxLogged / 2, maxLogged}[random.IntN(4)]
 		w.Log = append(w.Log, replication.Record{
-			Mark: replication.Mark{At: head.Applied.At + replication.Position(len(m.log)+len(w.Log)+1), Hash: random.Uint64()},
+			Mark: replication.Mark{At: head.Applied.At + replication.Position(len(m.log)+len(w.Log)+1),
+				Hash: random.Uint64()},
 			Term: head.Term,
 			Rows: []journal.Row{{
 				Entity: fmt.Sprint("e", random.IntN(5)), Key: []byte{1},

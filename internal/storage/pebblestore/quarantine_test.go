@@ -92,7 +92,8 @@ func TestQuarantineOfUnreadableReplicaList(t *testing.T) {
 	docs := documents(1, 40, 1000)
 	for i := range docs {
 		record := replication.Record{Mark: replication.Mark{At: replication.Position(i + 1)}, Rows: docs[i : i+1]}
-		require.NoError(t, a.write(&replication.Write{Place: cart(1), Log: []replication.Record{record}, Head: &replication.Head{}}))
+		require.NoError(t, a.write(&replication.Write{Place: cart(1), Log: []replication.Record{record},
+			Head: &replication.Head{}}))
 	}
 	require.NoError(t, s.Close())
 	table := slices.Max(files(t, cfg.FS, ".sst"))

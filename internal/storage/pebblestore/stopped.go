@@ -71,11 +71,11 @@ func (s *Stopped) survey() (err error) {
 	if s.Roster, err = s.db.roster(); err != nil {
 		return err
 	}
-	if s.Copies, err = s.db.copies(); err != nil {
+	if s.Replicas, err = s.db.copies(); err != nil {
 		return err
 	}
 	listed := map[replication.Place]bool{}
-	for _, k := range s.Copies {
+	for _, k := range s.Replicas {
 		listed[k.Place], s.Epoch = true, max(s.Epoch, k.Head.Term.Epoch)
 	}
 	for name, kind := range s.db.kinds {
@@ -103,7 +103,8 @@ func (s *Stopped) surveyType(name sharding.TypeName, kind uint32, listed map[rep
 			err = s.db.scan(p, func(journal.Row) error { return errHasRows })
 		}
 		if errors.Is(err, errHasRows) {
-			s.Copies = append(s.Copies, replication.Kept{Place: p, Head: replication.Head{Term: replication.Term{Epoch: h.epoch}}})
+			s.Replicas = append(s.Replicas,
+				replication.Kept{Place: p, Head: replication.Head{Term: replication.Term{Epoch: h.epoch}}})
 		} else if err != nil {
 			return err
 		}

@@ -25,5 +25,5 @@ func TestStoppedStoreIncludesTheNodeLog(t *testing.T) {
 	defer stopped.Close()
 	require.False(t, stopped.db.log.isEmpty())
 	w := nextRecord(3)
-	require.Equal(t, []replication.Kept{{Place: cart(0), Head: *w.Head, Log: w.Log}}, stopped.Copies)
+	require.Equal(t, []replication.Kept{{Place: cart(0), Head: *w.Head, Log: w.Log}}, stopped.Replicas)
 }

@@ -38,15 +38,17 @@ func TestStopped(t *testing.T) {
 	require.NoError(t, err)
 	set := func(entity, value string) journal.Row { return journal.Row{Entity: entity, Value: []byte(value)} }
 	rows := []replication.Record{{Rows: []journal.Row{set("x", "1"), set("y", "1"), set("z", "1")}}}
-	copied, alone, wiped := replication.Place{Type: "t"}, replication.Place{Type: "t", Shard: 1}, replication.Place{Type: "u"}
+	copied, alone, wiped := replication.Place{Type: "t"}, replication.Place{Type: "t", Shard: 1},
+		replication.Place{Type: "u"}
 	put(&replication.Write{Roster: &replication.Roster{Revision: 6}})
 	put(&replication.Write{Place: alone, Apply: rows, Revision: 7})
 	put(&replication.Write{Place: wiped, Apply: rows})
 	put(&replication.Write{Place: wiped, Wipe: true})
-	put(&replication.Write{Place: copied, Apply: rows, Head: &replication.Head{Term: replication.Term{Epoch: 4}}, Log: []replication.Record{
-		{Mark: replication.Mark{At: 1}, Rows: []journal.Row{set("x", "2"), {Entity: "y"}}},
-		{Mark: replication.Mark{At: 2}, Rows: []journal.Row{set("x", "3"), set("empty", "")}},
-	}})
+	put(&replication.Write{Place: copied, Apply: rows, Head: &replication.Head{Term: replication.Term{Epoch: 4}},
+		Log: []replication.Record{
+			{Mark: replication.Mark{At: 1}, Rows: []journal.Row{set("x", "2"), {Entity: "y"}}},
+			{Mark: replication.Mark{At: 2}, Rows: []journal.Row{set("x", "3"), set("empty", "")}},
+		}})
 	require.NoError(t, s.Close())
 	before := filesIn(t, dir)
 
@@ -55,13 +57,13 @@ func TestStopped(t *testing.T) {
 	assert.EqualValues(t, 7, stopped.Roster.Revision)
 	assert.EqualValues(t, 4, stopped.Epoch)
 	got := map[replication.Place][]string{}
-	for _, k := range stopped.Copies {
+	for _, k := range stopped.Replicas {
 		require.NoError(t, stopped.Scan(k, func(r journal.Row) error {
 			got[k.Place] = append(got[k.Place], r.Entity+"="+string(r.Value))
 			return nil
 		}))
 	}
-	assert.Len(t, stopped.Copies, 2)
+	assert.Len(t, stopped.Replicas, 2)
 	assert.ElementsMatch(t, []string{"x=3", "z=1", "empty="}, got[copied])
 	assert.ElementsMatch(t, []string{"x=1", "y=1", "z=1"}, got[alone])
 	require.NoError(t, stopped.Close())

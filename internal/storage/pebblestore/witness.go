@@ -135,5 +135,6 @@ func decodeCheckpoint(b []byte) replication.Checkpoint {
 	if len(b) < checkpointSize || be.Uint32(b[24:]) != crc32.ChecksumIEEE(b[:24]) {
 		return replication.Checkpoint{}
 	}
-	return replication.Checkpoint{Lineage: replication.Lineage(be.Uint64(b)), Start: be.Uint64(b[8:]), Batches: be.Uint64(b[16:])}
+	return replication.Checkpoint{Lineage: replication.Lineage(be.Uint64(b)), Start: be.Uint64(b[8:]),
+		Batches: be.Uint64(b[16:])}
 }

@@ -13,7 +13,8 @@ import (
 
 func TestMarker(t *testing.T) {
 	live := Marker{Live: true, Initial: 300}
-	assert.Equal(t, replication.Row{Key: []byte("\xffsplit"), Value: []byte{1, 0, 0, 1, 44}}, live.Row(), "it is stored")
+	assert.Equal(t, replication.Row{Key: []byte("\xffsplit"), Value: []byte{1, 0, 0, 1, 44}}, live.Row(),
+		"it is stored")
 	assert.Equal(t, live, FindMarker(replication.Row{Entity: "e"}, live.Row()))
 	assert.Equal(t, Marker{Initial: 3}, FindMarker(Marker{Initial: 3}.Row()))
 	assert.Zero(t, FindMarker(replication.Row{Entity: "e", Key: []byte(MarkerKey), Value: live.Row().Value}))

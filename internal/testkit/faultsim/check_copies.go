@@ -152,7 +152,7 @@ func (w *world) takes(p *process, c *replication.Write) {
 // neverParted judges the refusal of a copy. No copy of a set has rows that its owner's history lacks.
 func (w *world) neverParted(p *process, to sharding.Member, msg *replication.Message) {
 	k := ShardKey{msg.Place.Type, msg.Place.Shard}
-	parted := msg.Kind == replication.Ahead && !msg.Doubts || strings.Contains(msg.Why, "another record")
+	parted := msg.Kind == replication.Ahead && !msg.Unconfirmed || strings.Contains(msg.Why, "another record")
 	if r := w.canon[k]; parted && r.Owner == to && r.Epoch == msg.Term.Epoch && r.Copies.Has(p.store.id) {
 		w.fail("I24", "%v is in the set of %v, and cannot follow its owner: %s", p.self, k, msg.Why)
 	}

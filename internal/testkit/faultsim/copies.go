@@ -51,7 +51,7 @@ func newReplica(p *process) *replica {
 		patience = time.Second
 	}
 	r.machine = replication.New(replication.Config{
-		Self: p.self, Store: p.store.id, AtOnce: 1 + p.w.rng.IntN(3), Patience: patience, Off: p.w.opts.Copies,
+		Self: p.self, Store: p.store.id, MaxJoins: 1 + p.w.rng.IntN(3), Timeout: patience, Off: p.w.opts.Copies,
 		MaxTail: []int64{0, 0, 0, 4 << 10}[p.id%4],
 	})
 	p.mayReboot()
@@ -64,7 +64,7 @@ func newReplica(p *process) *replica {
 
 func (r *replica) attach() {
 	r.disk = newCopyDisk(r)
-	r.step(replication.Loaded{Copies: r.disk.kept(), Lineage: r.p.resumeLineage()})
+	r.step(replication.Loaded{Replicas: r.disk.kept(), Lineage: r.p.resumeLineage()})
 }
 
 // requestFlush wakes the disk's writer, which flushes before its next batch. An idle one may wake late.
@@ -267,7 +267,7 @@ func (r *shardRun) advanced(c replication.Advanced) {
 	if !l.opening {
 		return
 	}
-	if l.cursor.Advance(c.Sure, c.Shown) {
+	if l.cursor.Advance(c.Committed, c.Applied) {
 		l.gate.Commit(l.cursor.Committed())
 	}
 	if l.last == nil && l.cursor.Readable(l.opened) {

@@ -27,8 +27,8 @@ func runCopies(t *testing.T, options Options, flag string) {
 		r := Run(o)
 		moves.Add(int64(r.Moves))
 		if r.Violation != nil {
-			t.Errorf("seed %d: %v\nreplay: go test ./internal/testkit/faultsim -run TestSeeds -sim.seed=%[1]d -sim.%[3]s "+
-				"-sim.trace", o.Seed, r.Violation, flag)
+			t.Errorf("seed %d: %v\nreplay: go test ./internal/testkit/faultsim -run TestSeeds "+
+				"-sim.seed=%[1]d -sim.%[3]s -sim.trace", o.Seed, r.Violation, flag)
 			failed.Add(1)
 		}
 		return failed.Load() < 20
@@ -48,7 +48,7 @@ func TestCopiesMutations(t *testing.T) {
 		"C2 stale requests are refused":           {Coordinator: coordinator.Mutations{StaleSets: true}},
 		"C3 only the set inherits":                {Coordinator: coordinator.Mutations{Inherit: true}},
 		"C3 the first record of an epoch":         {Copies: replication.Mutations{FirstRecord: true}},
-		"C4 rows from sure records alone":         {Copies: replication.Mutations{SureRows: true}},
+		"C4 rows from committed records alone":    {Copies: replication.Mutations{ApplyEarly: true}},
 		"C5 pieces in order":                      {Copies: replication.Mutations{Order: true}, Seed: 10},
 		"older owners are fenced":                 {Copies: replication.Mutations{Terms: true}},
 		"an owner with an old disk yields":        {Copies: replication.Mutations{Yield: true}, Seed: 724},

@@ -23,7 +23,8 @@ func (w *world) loseLastMoments(p *process) {
 		image.behind, image.healed = map[sharding.ShardID]bool{}, map[sharding.ShardID]bool{}
 		for shard := range sharding.ShardID(w.types[1].shards) {
 			then, now := image.copies[shard].kept("", shard).Head, p.store.copies[shard].kept("", shard).Head
-			if then.Filling || then.Whole > then.Applied.At || then.Whole != now.Whole || then.Term != now.Term {
+			if then.Filling || then.CompleteAt > then.Applied.At || then.CompleteAt != now.CompleteAt ||
+				then.Term != now.Term {
 				return // only records get lost here
 			}
 			image.behind[shard] = !w.history.hasAll(shard, image.copies[shard])
@@ -93,7 +94,7 @@ func (w *world) remainsOf(s *store) replication.Remains {
 	r := replication.Remains{Store: s.id, Roster: s.roster}
 	for shard, c := range s.copies { // unordered: each shard is judged alone
 		if c.head != nil || c.rows != (rows{}) {
-			r.Copies = append(r.Copies, c.kept(w.keeps(), shard))
+			r.Replicas = append(r.Replicas, c.kept(w.keeps(), shard))
 		}
 	}
 	return r

@@ -12,8 +12,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// With Options.failover each process runs a lease.Holder and a lease.Voter, as internal/entity/dataplane does. The extra
-// faults make the failure detector accuse owners that are still serving.
+// With Options.failover each process runs a lease.Holder and a lease.Voter, as internal/entity/dataplane does. The
+// extra faults make the failure detector accuse owners that are still serving.
 
 // shortLease is that of one process.
 type shortLease struct {

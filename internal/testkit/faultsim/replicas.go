@@ -153,7 +153,8 @@ func (w *world) keepsMinimum(e *protocol.Entry, changes []Change) {
 func (w *world) judgeWipe(d *copyDisk, write *replication.Write) {
 	k := ShardKey{write.Place.Type, write.Place.Shard}
 	r, had := w.canon[k], d.seen[k.Shard].head
-	if !write.Wipe || r.Copies == nil || r.Copies.Min == 0 || had == nil || had.Filling || had.Whole > had.Applied.At ||
+	if !write.Wipe || r.Copies == nil || r.Copies.Min == 0 || had == nil || had.Filling ||
+		had.CompleteAt > had.Applied.At ||
 		had.Life != r.Copies.Life || w.history.sure[k.Shard] == nil ||
 		slices.ContainsFunc(d.waiting, func(c *replication.Write) bool { return c.Wipe }) {
 		return

@@ -34,8 +34,8 @@ func TestReshard(t *testing.T) {
 		splits.Add(int64(r.splits))
 		aborts.Add(int64(r.aborts))
 		if r.Violation != nil {
-			t.Errorf("seed %d: %v\nreplay: go test ./internal/testkit/faultsim -run TestSeeds -sim.seed=%[1]d -sim.reshard "+
-				"-sim.trace", r.Seed, r.Violation)
+			t.Errorf("seed %d: %v\nreplay: go test ./internal/testkit/faultsim -run TestSeeds "+
+				"-sim.seed=%[1]d -sim.reshard -sim.trace", r.Seed, r.Violation)
 			failed.Add(1)
 		}
 		return failed.Load() < 20
