@@ -25,7 +25,27 @@ const (
 
 var (
 	strategyABI = &abi{exports: contractExports, maxBytes: MaxModuleBytes}
-	serviceABI  = &abi{maxBytes: maxServiceBytes, exports: []contractExport{
+	// policyABI is that of a module that carries a search, and searchABI that of the search.
+	policyABI = &abi{maxBytes: MaxModuleBytes, exports: []contractExport{
+		{exportABI, RuleExportABI, false, typeVoid},
+		{exportBuffer, RuleExportBuffer, false, typeBuffer},
+		{exportTerms, RuleExportTerms, false, typeOp},
+		{exportPrice, RuleExportTerms, false, typeOp},
+		{exportConfigure, RuleExportConfigure, true, typeOp},
+		{exportDescribe, RuleExportDescribe, true, typeDescribe},
+		{exportInitialize, RuleExportInitialize, true, typeVoid},
+	}}
+	searchABI = &abi{maxBytes: MaxModuleBytes, exports: []contractExport{
+		{exportABI, RuleExportABI, false, typeVoid},
+		{exportBuffer, RuleExportBuffer, false, typeBuffer},
+		{exportTermsBuffer, RuleExportBuffer, false, typeBuffer},
+		{exportAllocate, RuleExportAllocate, false, typeOp},
+		{exportRebalance, RuleExportRebalance, false, typeOp},
+		{exportGoal, RuleExportGoal, false, typeOp},
+		{exportConfigure, RuleExportConfigure, true, typeOp},
+		{exportInitialize, RuleExportInitialize, true, typeVoid},
+	}}
+	serviceABI = &abi{maxBytes: maxServiceBytes, exports: []contractExport{
 		{exportServiceABI, RuleExportABI, false, typeVoid},
 		{exportBuffer, RuleExportBuffer, false, typeBuffer},
 		{exportCall, RuleExportABI, false, typeOp},
@@ -45,9 +65,9 @@ func (a *abi) mismatch(o wasmbin.Outline) string {
 	switch {
 	case !o.Complete:
 		return ""
-	case a == strategyABI && !related:
+	case a != serviceABI && !related:
 		return "this module is not a strategy: it exports no function of the strategy ABI"
-	case a == strategyABI && service && !strategy:
+	case a != serviceABI && service && !strategy:
 		return "this module is a service, not a strategy"
 	case a == serviceABI && !related:
 		return "this module is not a service: it does not export " + exportServiceABI

@@ -144,7 +144,7 @@ func (r *Runtime) admitAndCompile(ctx context.Context, c *code, wasm []byte, l L
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if c.key.abi == strategyABI {
+	if c.key.abi != serviceABI {
 		wasm = wasmstrip.Fit(wasm, MaxModuleBytes)
 	}
 	decoded, findings := admit(wasm, l, c.key.abi)
@@ -207,7 +207,9 @@ func (r *Runtime) compile(ctx context.Context, c *code, decoded *wasmbin.Module,
 	}
 	timed, cancel := context.WithTimeout(experimental.WithCompilationWorkers(ctx, compileWorkers), timeout)
 	defer cancel()
-	if r.profiler != nil {
+	if r.profiler != nil && c.key.abi == searchABI {
+		timed = experimental.WithFunctionListenerFactory(timed, searchProfiler{r.profiler})
+	} else if r.profiler != nil {
 		r.profiler.functions = uint32(len(decoded.ImportedFuncs()) + len(decoded.Funcs))
 		timed = experimental.WithFunctionListenerFactory(timed, r.profiler)
 	}

@@ -107,6 +107,13 @@ func (l *guestLog) finish() {
 	}
 }
 
+// adopt adds what another module has logged in the same call.
+func (l *guestLog) adopt(other *guestLog) {
+	lines, dropped := other.take()
+	kept := min(len(lines), MaxLogLines-len(l.lines))
+	l.lines, l.dropped = append(l.lines, lines[:kept]...), l.dropped+dropped+len(lines)-kept
+}
+
 // take returns what was logged, with unfinished lines and a panic that found the log full, and starts afresh.
 func (l *guestLog) take() (lines []LogLine, dropped int) {
 	l.finish()

@@ -91,7 +91,7 @@ const mostImports = 4
 
 // imports checks that everything imported is offered, with the host's
 // signature.
-func (a *admission) imports() {
+func (a *admission) imports(as *abi) {
 	missing := make([][]string, len(waysOut))
 	for _, imp := range a.m.Imports {
 		name := clean(imp.Module, maxName) + "." + clean(imp.Name, maxName)
@@ -100,6 +100,10 @@ func (a *admission) imports() {
 			continue
 		}
 		f, ok := hostFuncs[imp.Module][imp.Name]
+		if imp.Module == droverModule && imp.Name == importPrice && as != searchABI {
+			a.addFixed("remove the import", RuleImport, "import %s exists only for a search", name)
+			continue
+		}
 		if !ok || imp.Kind != wasmbin.KindFunc {
 			kind := a.wayOutOf(name)
 			missing[kind] = append(missing[kind], fmt.Sprintf("%s (%s)", name, imp.Kind))

@@ -59,6 +59,7 @@ type meter struct {
 	slice    int64
 	limit    int64 // of the whole call
 	rest     int64 // of limit, not yet handed out
+	others   int64 // what the call's other module has used: a policy's search, or a search's policy
 	ctx      context.Context
 	budget   time.Duration // 0: only ctx ends the call
 	deadline time.Time
@@ -71,7 +72,7 @@ type meter struct {
 
 // begin starts a call with the given limit of fuel, and a budget from since on.
 func (m *meter) begin(ctx context.Context, fuel int64, budget time.Duration, since time.Time) {
-	m.ctx, m.limit, m.budget = ctx, fuel, budget
+	m.ctx, m.limit, m.others, m.budget = ctx, fuel, 0, budget
 	m.size = m.slice
 	first := int64(0) // so that the first charge looks at the clock
 	if budget <= 0 {
@@ -92,6 +93,17 @@ func (m *meter) begin(ctx context.Context, fuel int64, budget time.Duration, sin
 func (m *meter) used() int64 {
 	return m.limit - m.rest - int64(m.left.Get())
 }
+
+// takeOver lets the guest spend exactly what another module of the same call has left.
+func (m *meter) takeOver(from *meter) {
+	used, remaining := m.used(), from.limit-from.used()
+	left := min(int64(m.left.Get()), remaining)
+	m.limit, m.rest, m.others = used+remaining, remaining-left, from.others+from.used()-used
+	m.left.Set(uint64(left))
+}
+
+// pay books what another module has spent for the guest, whose next charge calls back if the slice is overdrawn.
+func (m *meter) pay(fuel int64) { m.left.Set(uint64(int64(m.left.Get()) - fuel)) }
 
 // refill answers the guest's call-back: left is what remains of the slice, and
 // negative when it was overdrawn. It returns what the guest may go on with, or
@@ -171,7 +183,7 @@ func (m *meter) timeToRead(bytes int) *stop {
 }
 
 func (m *meter) outOfFuel() *stop {
-	return &stop{verdict: VerdictFuel, detail: fmt.Sprintf("all %d units are used", m.limit)}
+	return &stop{verdict: VerdictFuel, detail: fmt.Sprintf("all %d units are used", m.others+m.limit)}
 }
 
 // clock returns what the time is if the call has a budget, and a *stop if that

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/droverhq/drover/host/internal/wasmbin"
 	"github.com/droverhq/drover/internal/base/digest"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -31,6 +32,7 @@ type Module struct {
 	rt     *Runtime
 	limits Limits
 	close  sync.Once
+	search *Module // that a policy carries, or nil
 	*code
 }
 
@@ -39,6 +41,10 @@ type Module struct {
 // is not compiled again; wasm must not be changed meanwhile. The error is a
 // *RefusedError if the module is at fault.
 func (r *Runtime) Compile(ctx context.Context, wasm []byte, l Limits) (*Module, error) {
+	searches := wasmbin.CustomSections(wasm, searchSection)
+	if len(searches) > 0 {
+		return r.compileLinked(ctx, wasm, searches, l)
+	}
 	return r.compileAs(ctx, wasm, l, strategyABI)
 }
 
@@ -52,7 +58,7 @@ func (r *Runtime) compileAs(ctx context.Context, wasm []byte, l Limits, as *abi)
 	if err != nil {
 		return nil, err
 	}
-	if as == strategyABI {
+	if as != serviceABI {
 		l.Fuel = fuel // the default depends on each call's input
 	}
 	return &Module{rt: r, limits: l, code: c}, nil
@@ -68,6 +74,9 @@ func (m *Module) Warnings() []Finding { return m.findings }
 // Strategies made from it must be closed before.
 func (m *Module) Close(ctx context.Context) (err error) {
 	m.close.Do(func() { err = m.rt.release(ctx, m.code) })
+	if m.search != nil { // last, so that its code is the last to be dropped
+		err = errors.Join(err, m.search.Close(ctx))
+	}
 	return err
 }
 

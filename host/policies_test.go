@@ -24,8 +24,6 @@ import (
 // For arm64, add GOARCH=arm64 and -exec qemu-aarch64-static.
 var policyCalls = flag.Int("policy.calls", 600, "calls that TestPoliciesAgree compares in each language")
 
-var policyFuel = flag.Bool("policy.fuel", false, "log the fuel of some policies at 100,000 shards")
-
 var policyMetrics = []string{"cpu_us", "heap_kb", "players", "tick_us"}
 
 // policyInput draws an input with all that the policies read. Some figures are unknown, 0 or huge, or all missing.
@@ -119,20 +117,14 @@ func buildPolicies(t *testing.T, l examples.Language) []byte {
 	return buildProject(t, files)
 }
 
-// The library of each language makes the decisions, and states the goals, of the native one in Go.
+// In each language, a policy has the terms, decisions and goals of the native one in Go.
 func TestPoliciesAgree(t *testing.T) {
 	eachLanguage(t, func(t *testing.T, l examples.Language) {
-		limits := host.Limits{Budget: time.Minute}
-		if !*policyFuel { // four loads come close to the default, by how much depends on the compiler
-			limits.Fuel = 1e9
-		}
+		limits := host.Limits{Budget: time.Minute, Fuel: 1e9} // "mixed" needs more than the default
 		module, err := runtimeFor(t, host.Compiler).Compile(t.Context(), buildPolicies(t, l), limits)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, module.Close(t.Context())) }()
-		r, names := rand.New(rand.NewPCG(4, 0)), policies.Names()
-		if !*policyFuel {
-			names = append(names, "mixed") // it needs more than the default at 100,000 shards
-		}
+		r, names := rand.New(rand.NewPCG(4, 0)), append(policies.Names(), "mixed")
 		for k, name := range slices.Concat(names, names) {
 			table := map[string]any{"policy": name}
 			if k >= len(names) {
@@ -151,7 +143,6 @@ func TestPoliciesAgree(t *testing.T) {
 				require.Equal(t, allAnswers(t, native, in, nil), allAnswers(t, s, in, nil), name)
 				shards := orphan(in)
 				require.Equal(t, allAnswers(t, native, in, shards), allAnswers(t, s, in, shards), name)
-				logFuel(t, s, name)
 			}
 			if k < len(names) && slices.Contains([]string{"gpu", "rooms", "tiers", "mixed"}, name) {
 				in := breachingCluster()
@@ -220,24 +211,39 @@ func allAnswers(t *testing.T, s *host.Strategy, in *pluginapi.Snapshot, shards [
 	plan, homes := s.Rebalance(t.Context(), in), s.Allocate(t.Context(), in, shards)
 	require.NoError(t, plan.Err)
 	require.NoError(t, homes.Err)
-	return []any{goal, plan.Plan, homes.Homes}
+	terms, err := s.Terms(t.Context(), in)
+	require.NoError(t, err)
+	require.NotNil(t, terms)
+	return []any{goal, plan.Plan, homes.Homes, terms}
 }
 
-// logFuel measures the figures of docs/strategies/policies.md.
-func logFuel(t *testing.T, s *host.Strategy, name string) {
-	for _, nodes := range []int{100, 4096} {
-		if *policyFuel {
-			in := realCluster(nodes, nodes/11, policyMetrics...)
-			percent := func(op pluginapi.Op, shards []uint32) int64 {
-				res := s.Call(t.Context(), op, in, shards, 0)
-				require.NoError(t, res.Err)
-				return 100 * *res.Record.Fuel / res.Record.FuelLimit
+// manualPolicies are those whose fuel docs/strategies/policies.md lists.
+var manualPolicies = []string{"metric", "both", "apart", "four"}
+
+func TestPoliciesFitTheDefaultFuel(t *testing.T) {
+	eachLanguage(t, func(t *testing.T, l examples.Language) {
+		wasm := buildPolicies(t, l)
+		for _, name := range manualPolicies {
+			config := policyConfig(t, map[string]any{"policy": name})
+			s, err := runtimeFor(t, host.Compiler).Load(t.Context(), wasm, host.Limits{Budget: time.Minute}, config)
+			require.NoError(t, err)
+			for _, nodes := range []int{100, 4096} {
+				in := realCluster(nodes, nodes/11, policyMetrics...)
+				_, err := s.Goal(t.Context(), in)
+				require.NoError(t, err, name)
+				rebalance := fuelPercent(t, s, pluginapi.OpRebalance, in, nil)
+				t.Logf("%s, %d nodes: %d%% of the fuel, and %d%% to allocate", name, nodes, rebalance,
+					fuelPercent(t, s, pluginapi.OpAllocate, in, orphan(in)))
 			}
-			rebalance := percent(pluginapi.OpRebalance, nil)
-			t.Logf("%s, %d nodes: %d%% of the fuel, and %d%% to allocate", name, nodes, rebalance,
-				percent(pluginapi.OpAllocate, orphan(in)))
+			require.NoError(t, s.Close(t.Context()))
 		}
-	}
+	})
+}
+
+func fuelPercent(t *testing.T, s *host.Strategy, op pluginapi.Op, in *pluginapi.Snapshot, shards []uint32) int64 {
+	res := s.Call(t.Context(), op, in, shards, 0)
+	require.NoError(t, res.Err)
+	return 100 * *res.Record.Fuel / res.Record.FuelLimit
 }
 
 func describesAlike(t *testing.T, a, b *host.Strategy) {

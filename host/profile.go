@@ -83,7 +83,7 @@ type profileNode struct {
 // spentBy is the fuel that the guest has used. The charge that ends a call counts up to the limit, as in the record.
 func spentBy(ctx context.Context) int64 {
 	m := &caller(ctx).meter
-	return min(m.used(), m.limit)
+	return m.others + min(m.used(), m.limit)
 }
 
 // NewFunctionListener implements experimental.FunctionListenerFactory.
@@ -96,6 +96,18 @@ func (p *profiler) NewFunctionListener(d api.FunctionDefinition) experimental.Fu
 		f.Name = fmt.Sprintf("func[%d]", f.Index)
 	}
 	return &functionListener{p: p, function: f, buffer: slices.Contains(d.ExportNames(), exportBuffer)}
+}
+
+// searchProfiler books all the fuel of a policy's search to one function. The policy's author cannot change the search,
+// whose functions have no names. The policy's prices appear as its callees.
+type searchProfiler struct{ p *profiler }
+
+// NewFunctionListener implements experimental.FunctionListenerFactory.
+func (s searchProfiler) NewFunctionListener(d api.FunctionDefinition) experimental.FunctionListener {
+	if len(d.ExportNames()) == 0 {
+		return nil
+	}
+	return &functionListener{p: s.p, function: Function{Index: maxFunctions, Name: "(search)"}}
 }
 
 type functionListener struct {

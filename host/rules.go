@@ -61,7 +61,9 @@ const (
 	RuleExportConfigure  Rule = "export-configure"
 	RuleExportDescribe   Rule = "export-describe"
 	RuleExportGoal       Rule = "export-goal"
+	RuleExportTerms      Rule = "export-terms"
 	RuleExportInitialize Rule = "export-initialize"
+	RuleSearch           Rule = "search-missing"
 
 	RuleInvalid Rule = "invalid"
 	RuleCompile Rule = "compile-failed"
@@ -175,7 +177,10 @@ var ruleTexts = map[Rule]ruleText{
 	RuleExportConfigure:  {SeverityError, "drover_configure has the wrong signature", fixExport},
 	RuleExportDescribe:   {SeverityError, "drover_describe has the wrong signature", fixExport},
 	RuleExportGoal:       {SeverityError, "drover_goal has the wrong signature", fixExport},
+	RuleExportTerms:      {SeverityError, "drover_terms or drover_price is missing or has the wrong signature", fixExport},
 	RuleExportInitialize: {SeverityError, "_initialize has the wrong signature", fixExport},
+	RuleSearch: {SeverityError, "is a policy that does not carry exactly one search",
+		"run `drover strategy link FILE` after the compiler, as the Makefile of a new project does"},
 
 	RuleInvalid: {SeverityError, "fails WebAssembly validation",
 		"run wasm-validate for details; suspect a compiler bug or a hand-edited file"},

@@ -56,10 +56,13 @@ func buildProject(t *testing.T, files map[string]string) []byte {
 		require.Empty(t, os.Getenv("ALL_LANGUAGES"), "%s", out)
 		t.Skipf("%s", out)
 	}
-	out, err = exec.CommandContext(t.Context(), "make", "-C", dir, "build").CombinedOutput()
+	out, err = exec.CommandContext(t.Context(), "make", "-C", dir, "build", "DROVER=true").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	wasm, err := os.ReadFile(filepath.Join(dir, "build", "mine.wasm"))
 	require.NoError(t, err)
+	if host.NeedsSearch(wasm) { // as "drover strategy link" does
+		return host.Link(wasm, examples.Search())
+	}
 	return wasm
 }
 

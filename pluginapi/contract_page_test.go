@@ -75,6 +75,8 @@ func TestContractPageHasTheKeysOfTheSchema(t *testing.T) {
 		"Rebalance 1":  inner(t, c, "rebalance-output"),
 		"Describe 1":   inner(t, c, "description"),
 		"Describe 2":   inner(t, c, "description", "config", "*"),
+		"Terms 1":      inner(t, c, "terms-output"),
+		"Terms 2":      inner(t, c, "term"),
 		"Errors 1":     inner(t, c, "failure"),
 	} {
 		var want []string

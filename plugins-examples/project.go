@@ -16,6 +16,12 @@ import (
 //go:embed all:project c/drover.h c/policy.h rust/drover assemblyscript/drover.ts assemblyscript/policy.ts
 var files embed.FS
 
+//go:embed search/search.wasm
+var search []byte
+
+// Search returns the module that decides for policies in other languages than Go. The caller must not change it.
+func Search() []byte { return search }
+
 // Language is one that a new project can be in.
 type Language struct {
 	Name   string // as --lang has it

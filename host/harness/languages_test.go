@@ -33,6 +33,9 @@ func TestConformanceTakesTheExamples(t *testing.T) {
 		if name == "role-pinning" {
 			continue // TestRolePinning
 		}
+		if name == "search" {
+			continue // it is a part of policies, and no strategy by itself
+		}
 		t.Run(name, func(t *testing.T) {
 			s := harness.Open(t, file)
 			harness.Conformance(t, s)

@@ -4,8 +4,7 @@
 // A shard goes to the node where it breaks the least important terms, and among those to the one that would be least
 // full with it. With several loads, each counts by how much of it the shard has.
 //
-// The package imports only pluginapi. The libraries for C, Rust and AssemblyScript make the same decisions, so a change
-// here is a change in all four: see DESIGN.md.
+// The package imports only pluginapi. Policies in C, C++, Rust and AssemblyScript carry it as a module: see DESIGN.md.
 package policy
 
 import (

@@ -1050,7 +1050,8 @@ export class Plan {
   }
 }
 
-class Writer {
+// Writer, failure and begin are exported only for policy.ts.
+export class Writer {
   private out: usize = heap.alloc(256);
   private len: usize = 0;
   private room: usize = 256;
@@ -1093,6 +1094,29 @@ class Writer {
     store<u64>(this.reserve(8), bswap(reinterpret<u64>(f)));
   }
 
+  map(entries: u64): void { this.head(MAP, entries); }
+
+  list(key: string, length: u64): void {
+    this.text(key);
+    this.head(ARRAY, length);
+  }
+
+  number(key: string, n: u64): void {
+    this.text(key);
+    this.head(UINT, n);
+  }
+
+  flag(key: string, set: bool): void {
+    this.text(key);
+    this.byte(set ? TRUE : FALSE);
+  }
+
+  uint64s(key: string, numbers: Uint64Array): void {
+    this.text(key);
+    this.head(TAG, 71);
+    this.bytes(numbers.buffer);
+  }
+
   numbers<T>(key: string, numbers: T[]): void {
     this.text(key);
     this.head(ARRAY, numbers.length);
@@ -1120,7 +1144,7 @@ class Writer {
   answer(): u64 { return <u64>this.out << 32 | this.len; }
 }
 
-function failure(error: string): u64 {
+export function failure(error: string): u64 {
   const w = new Writer(1);
   w.text("error");
   w.text(error);
@@ -1131,7 +1155,7 @@ export function drover_abi_v1(): void {}
 
 export function drover_buffer(len: u32): usize { return heap.alloc(len); }
 
-function begin(s: Snapshot): void {
+export function begin(s: Snapshot): void {
   time = s.now;
   NativeMath.seedRandom(s.seed);
 }

@@ -43,6 +43,7 @@ func NewCommand() *cobra.Command {
 		command.NewSection("Write and test a strategy",
 			newStrategyNewCommand(),
 			newStrategyVendorCommand(),
+			newStrategyLinkCommand(),
 			newStrategyTestCommand(),
 			newStrategySimulateCommand(),
 			newStrategyCompareCommand(),

@@ -2,6 +2,8 @@ DROVER ?= drover
 export PATH := $(CURDIR)/node_modules/.bin:$(PATH)
 # What the standard library asks of its host: drover.ts has it.
 USE = abort=drover/abort,trace=drover/trace,console=drover/console,seed=drover/seed,Date=drover/Clock
+# Only a policy exports its terms.
+TERMS ?= $(shell grep -qw registerPolicy strategy.ts && echo terms.ts)
 
 .PHONY: all build test compiler
 
@@ -11,7 +13,8 @@ all: test
 
 build: compiler
 	@mkdir -p build
-	asc strategy.ts -O3 --runtime stub --use $(USE) -o build/my-strategy.wasm
+	asc strategy.ts $(TERMS) -O3 --runtime stub --use $(USE) -o build/my-strategy.wasm
+	"$(DROVER)" strategy link build/my-strategy.wasm
 
 test: build
 	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict

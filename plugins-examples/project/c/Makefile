@@ -18,6 +18,7 @@ all: test
 build: compiler
 	@mkdir -p build
 	clang $(FLAGS) $(LINK) -o build/my-strategy.wasm strategy.c
+	"$(DROVER)" strategy link build/my-strategy.wasm
 
 test: build
 	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict

@@ -10,6 +10,7 @@ all: test
 build: compiler
 	@mkdir -p build
 	clang++ @compile_flags.txt $(LINK) -o build/my-strategy.wasm strategy.cc
+	"$(DROVER)" strategy link build/my-strategy.wasm
 
 test: build
 	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict

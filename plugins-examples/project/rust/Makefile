@@ -13,6 +13,7 @@ build: compiler
 	@mkdir -p build
 	cargo build --quiet --release --target $(TARGET) --target-dir target
 	cp target/$(TARGET)/release/strategy.wasm build/my-strategy.wasm
+	"$(DROVER)" strategy link build/my-strategy.wasm
 
 test: build
 	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict

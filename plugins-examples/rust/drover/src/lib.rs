@@ -51,11 +51,6 @@ pub trait Strategy {
     fn goal(_s: &Snapshot) -> Result<Option<Goal>, Error> {
         Ok(None)
     }
-    /// Returns `DESCRIPTION` and `IGNORES_CAPACITY`, which a policy knows only at run time.
-    #[doc(hidden)]
-    fn drover_description() -> (Description, bool) {
-        (Self::DESCRIPTION, Self::IGNORES_CAPACITY)
-    }
 }
 
 /// What a strategy is.

@@ -6,7 +6,7 @@ use crate::{
     reader::{Reader, ARRAY, BYTES, FALSE, FLOAT, MAP, NEGATIVE, NULL, TEXT, TRUE, UINT},
     say,
     snapshot::{Config, Snapshot},
-    Error, Measure, Strategy, Value, MAX_VIOLATIONS,
+    Description, Error, Measure, Strategy, Value, MAX_VIOLATIONS,
 };
 
 #[derive(Clone, Copy)]
@@ -69,16 +69,16 @@ impl Plan {
     }
 }
 
-struct Writer(List<u8>);
+pub(crate) struct Writer(List<u8>);
 
 impl Writer {
-    fn map(entries: u64) -> Self {
+    pub(crate) fn map(entries: u64) -> Self {
         let mut w = Writer(List::new());
         w.head(MAP, entries);
         w
     }
 
-    fn head(&mut self, major: u8, n: u64) {
+    pub(crate) fn head(&mut self, major: u8, n: u64) {
         let bytes = n.to_be_bytes();
         let (info, from) = match n {
             0..=23 => (n as u8, 8),
@@ -91,23 +91,28 @@ impl Writer {
         self.0.extend(&bytes[from..]);
     }
 
-    fn text(&mut self, s: &str) {
+    pub(crate) fn text(&mut self, s: &str) {
         self.head(TEXT, s.len() as u64);
         self.0.extend(s.as_bytes());
     }
 
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
+        self.head(BYTES, bytes.len() as u64);
+        self.0.extend(bytes);
+    }
+
     // These write one entry of a map. A loop over an array of entries would add 20 KB to a debug build.
-    fn string(&mut self, key: &str, text: &str) {
+    pub(crate) fn string(&mut self, key: &str, text: &str) {
         self.text(key);
         self.text(text);
     }
 
-    fn flag(&mut self, key: &str, set: bool) {
+    pub(crate) fn flag(&mut self, key: &str, set: bool) {
         self.text(key);
         self.0.push(if set { TRUE } else { FALSE });
     }
 
-    fn number(&mut self, key: &str, number: u64) {
+    pub(crate) fn number(&mut self, key: &str, number: u64) {
         self.text(key);
         self.head(UINT, number);
     }
@@ -149,7 +154,7 @@ impl Writer {
     }
 }
 
-fn answer(result: Result<Writer, Error>) -> u64 {
+pub(crate) fn answer(result: Result<Writer, Error>) -> u64 {
     let w = result.unwrap_or_else(|error| {
         let mut w = Writer::map(1);
         w.text("error");
@@ -195,8 +200,7 @@ pub fn answer_rebalance<S: Strategy>(input: &[u8]) -> u64 {
         let mut w = Writer::map(1 + plan.reason.is_some() as u64 + plan.standbys.is_some() as u64 + remembers as u64);
         if remembers {
             w.text("memo");
-            w.head(BYTES, plan.memo.len() as u64);
-            w.0.extend(&plan.memo);
+            w.bytes(&plan.memo);
         }
         w.text("moves");
         w.head(ARRAY, plan.moves.len() as u64);
@@ -267,14 +271,21 @@ pub fn answer_goal<S: Strategy>(input: &[u8]) -> u64 {
 }
 
 pub fn answer_configure<S: Strategy>(input: &[u8]) -> u64 {
+    configured(input, S::configure)
+}
+
+pub(crate) fn configured(input: &[u8], configure: impl FnOnce(Config) -> Result<(), Error>) -> u64 {
     let mut r = Reader::new(input);
     let config = r.skip().and_then(|raw| r.end().map(|()| Config(raw))).map_err(|e| say(&["config: ", e]));
-    answer(config.and_then(S::configure).map(|()| Writer::map(0)))
+    answer(config.and_then(configure).map(|()| Writer::map(0)))
 }
 
 pub fn answer_describe<S: Strategy>() -> u64 {
     crate::begin();
-    let (d, ignores_capacity) = S::drover_description();
+    described(S::DESCRIPTION, S::IGNORES_CAPACITY)
+}
+
+pub(crate) fn described(d: Description, ignores_capacity: bool) -> u64 {
     let mut w = Writer::map(if ignores_capacity { 5 } else { 4 });
     w.string("name", d.name);
     w.string("summary", d.summary);

@@ -1,15 +1,14 @@
-//! Derives a strategy and its goal from a policy: see docs/strategies/policies.md.
+//! Evaluates the terms of a policy: see docs/strategies/policies.md.
 //!
-//! Write a function from [`Settings`] to a [`Policy`], and hand it to [`policy!`](crate::policy!). The decisions are
-//! those of the Go package pluginapi/policy, which explains the search.
+//! Write a function from [`Settings`] to a [`Policy`], and hand it to [`policy!`](crate::policy!).
+//! `drover strategy link` then adds the search, which decides, to the module.
 
-use std::marker::PhantomData;
+use crate::{output, say, Config, ConfigKey, Description, Error, Node, Snapshot, Value};
 
-use crate::{say, Config, ConfigKey, Description, Error, Goal, Node, Plan, Snapshot, Strategy, Value};
+mod terms;
 
-mod goal;
-mod search;
-mod state;
+#[doc(hidden)]
+pub use terms::{answer_price, answer_terms};
 
 /// The loads that every type has. A text without # names a metric.
 pub const SHARDS: &str = "#shards";
@@ -170,64 +169,55 @@ impl Settings<'_> {
     }
 }
 
-/// Exports the strategy of a function `fn(&mut Settings) -> Policy`.
+/// Exports the policy of a function `fn(&mut Settings) -> Policy`.
 #[macro_export]
 macro_rules! policy {
     ($policy:path) => {
-        struct DroverPolicy;
-        impl $crate::policy::Source for DroverPolicy {
-            const POLICY: fn(&mut $crate::policy::Settings) -> $crate::policy::Policy = $policy;
+        #[no_mangle]
+        pub extern "C" fn drover_terms(at: *const u8, len: usize) -> u64 {
+            $crate::policy::answer_terms($policy, unsafe { core::slice::from_raw_parts(at, len) })
         }
-        $crate::strategy!($crate::policy::Derived<DroverPolicy>);
+        #[no_mangle]
+        pub extern "C" fn drover_price(shard: u32, to: u32) -> u64 {
+            $crate::policy::answer_price(shard, to)
+        }
+        #[no_mangle]
+        pub extern "C" fn drover_configure(at: *const u8, len: usize) -> u64 {
+            $crate::policy::answer_configure($policy, unsafe { core::slice::from_raw_parts(at, len) })
+        }
+        #[no_mangle]
+        pub extern "C" fn drover_describe() -> u64 {
+            $crate::policy::answer_describe($policy)
+        }
     };
 }
 
-#[doc(hidden)]
-pub trait Source {
-    const POLICY: fn(&mut Settings) -> Policy;
-}
+type Source = fn(&mut Settings) -> Policy;
 
-#[doc(hidden)]
-pub struct Derived<S>(PhantomData<S>);
-
-fn read<S: Source>(config: Config) -> Result<Policy, Error> {
+fn read(source: Source, config: Config) -> Result<Policy, Error> {
     let mut settings = Settings { config, ..Settings::default() };
-    let policy = S::POLICY(&mut settings);
+    let policy = source(&mut settings);
     settings.error.map_or_else(|| policy.validate(), Err)?;
-    Ok(if policy.balance.is_empty() { policy.balance(SHARDS) } else { policy })
+    Ok(policy)
 }
 
-impl<S: Source> Strategy for Derived<S> {
-    const DESCRIPTION: Description = Description { name: "policy", version: "1", summary: "", config: &[] };
+#[doc(hidden)]
+pub fn answer_configure(source: Source, input: &[u8]) -> u64 {
+    output::configured(input, |config| read(source, config).and_then(|_| config.move_limit(0, u64::MAX)).map(|_| ()))
+}
 
-    fn drover_description() -> (Description, bool) {
-        let mut settings = Settings::default();
-        let help = "most moves of one rebalance; 0 moves nothing; not set: as many as the host takes";
-        settings.uint("max_moves", u64::MAX, help);
-        let help = "most moves of one rebalance as a share of all shards with a home, from 0 to 1; one move is always \
-                    allowed";
-        settings.note(ConfigKey { key: "max_moves_share", default: Value::Float(1.0), help }, None);
-        let policy = S::POLICY(&mut settings);
-        let (small, large) = (Node { weight: 100, ..Node::empty() }, Node { weight: 1000, ..Node::empty() });
-        let ignores = !policy.balance.is_empty() && policy.balance.iter().all(|l| l.1(&small) == l.1(&large));
-        let name = if policy.name.is_empty() { "policy" } else { policy.name };
-        (Description { name, config: settings.keys.leak(), ..Self::DESCRIPTION }, ignores)
-    }
-
-    fn configure(config: Config) -> Result<(), Error> {
-        read::<S>(config).and_then(|_| config.move_limit(0, u64::MAX)).map(|_| ())
-    }
-
-    fn allocate(s: &Snapshot, homes: &mut [Option<u32>]) -> Result<(), Error> {
-        search::Search::new(&read::<S>(s.config)?, s).allocate(homes);
-        Ok(())
-    }
-
-    fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error> {
-        search::Search::new(&read::<S>(s.config)?, s).rebalance(plan)
-    }
-
-    fn goal(s: &Snapshot) -> Result<Option<Goal>, Error> {
-        Ok(Some(state::State::new(&read::<S>(s.config)?, s).goal()))
-    }
+#[doc(hidden)]
+pub fn answer_describe(source: Source) -> u64 {
+    crate::begin();
+    let mut settings = Settings::default();
+    let help = "most moves of one rebalance; 0 moves nothing; not set: as many as the host takes";
+    settings.uint("max_moves", u64::MAX, help);
+    let help = "most moves of one rebalance as a share of all shards with a home, from 0 to 1; one move is always \
+                allowed";
+    settings.note(ConfigKey { key: "max_moves_share", default: Value::Float(1.0), help }, None);
+    let policy = source(&mut settings);
+    let (small, large) = (Node { weight: 100, ..Node::empty() }, Node { weight: 1000, ..Node::empty() });
+    let ignores = !policy.balance.is_empty() && policy.balance.iter().all(|l| l.1(&small) == l.1(&large));
+    let name = if policy.name.is_empty() { "policy" } else { policy.name };
+    output::described(Description { name, version: "1", summary: "", config: settings.keys.leak() }, ignores)
 }

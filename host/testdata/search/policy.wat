@@ -1,0 +1,16 @@
+;; A policy without terms, whose fuel grows with its input. The price of shard 1 loops, and that of shard 2 traps.
+(module
+  (import "drover" "log" (func $log (param i32 i32 i32)))
+  (memory (export "memory") 1)
+  (data (i32.const 1024) "\a1\65terms\80")
+  (func (export "drover_abi_v1"))
+  (func (export "drover_buffer") (param $len i32) (result i32)
+    (i32.const 4096))
+  (func $terms (export "drover_terms") (param $ptr i32) (param $len i32) (result i64)
+    (memory.fill (local.get $ptr) (i32.const 0) (local.get $len))
+    (call $log (i32.const 0) (i32.const 1026) (i32.const 5))
+    (i64.const 0x0000040000000008))
+  (func $price (export "drover_price") (param $shard i32) (param $to i32) (result i64)
+    (loop $again (br_if $again (i32.eq (local.get $shard) (i32.const 1))))
+    (if (i32.eq (local.get $shard) (i32.const 2)) (then unreachable))
+    (i64.const 7)))
