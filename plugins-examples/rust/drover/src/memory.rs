@@ -98,7 +98,7 @@ impl<T: Copy> List<T> {
         List { at: ptr::NonNull::dangling().as_ptr(), len: 0, room: 0 }
     }
 
-    fn reserve(&mut self, more: usize) {
+    pub(crate) fn reserve(&mut self, more: usize) {
         if self.room - self.len >= more {
             return;
         }
@@ -113,6 +113,17 @@ impl<T: Copy> List<T> {
         self.reserve(1);
         unsafe { self.at.add(self.len).write(value) }
         self.len += 1;
+    }
+
+    /// Makes a value in its place at the end, and returns it.
+    pub(crate) fn push_with(&mut self, make: impl FnOnce() -> T) -> &mut T {
+        self.reserve(1);
+        self.len += 1;
+        unsafe {
+            let last = self.at.add(self.len - 1);
+            last.write(make());
+            &mut *last
+        }
     }
 
     pub fn extend(&mut self, values: &[T]) {

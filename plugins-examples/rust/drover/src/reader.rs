@@ -31,6 +31,13 @@ pub(crate) struct Reader<'a> {
 /// The elements of an array, or entries of a map, that are still to come; None: up to a break.
 pub(crate) struct Items(Option<u64>);
 
+impl Items {
+    /// Returns how many are left, or 0 for an indefinite length.
+    pub(crate) fn known_len(&self) -> usize {
+        self.0.unwrap_or(0) as usize
+    }
+}
+
 pub(crate) fn utf8(text: &[u8]) -> Result<&str, Error> {
     str::from_utf8(text).map_err(|_| "the text is not UTF-8")
 }

@@ -487,8 +487,10 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
             "type" => s.type_name = r.text()?,
             "nodes" => {
                 let (mut list, mut nodes) = (r.open(ARRAY)?, List::new());
+                // A node has hundreds of bytes, so each copy of it shows in the fuel.
+                nodes.reserve(list.known_len().min(4096));
                 while r.more(&mut list) {
-                    nodes.push(node(r)?);
+                    node(r, nodes.push_with(Node::empty))?;
                 }
                 s.nodes = nodes.into_slice();
             }
@@ -587,12 +589,11 @@ fn entries<'a, T: Copy>(r: &mut Reader<'a>, value: fn(&mut Reader<'a>) -> Result
 type Entries<'a, T> = Result<&'a [(&'a str, T)], Error>;
 
 #[inline(never)]
-fn node<'a>(r: &mut Reader<'a>) -> Result<Node<'a>, Error> {
+fn node<'a>(r: &mut Reader<'a>, n: &mut Node<'a>) -> Result<(), Error> {
     let names = &[
         "addr", "load", "name", "tags", "zone", "coord", "roles", "state", "weight", "version", "incarnation",
     ];
     let mut keys = Keys::new(names);
-    let mut n = Node::empty();
     let mut items = r.open(MAP)?;
     while r.more(&mut items) {
         let key = match keys.take(r)? {
@@ -602,10 +603,10 @@ fn node<'a>(r: &mut Reader<'a>) -> Result<Node<'a>, Error> {
                 continue;
             }
         };
-        field(r, &mut n, key).map_err(|e| say(&[key, ": ", e]))?;
+        field(r, n, key).map_err(|e| say(&[key, ": ", e]))?;
     }
     match keys.missing([2, 0, 10, 7, 6, 9, 8]) {
-        None => Ok(n),
+        None => Ok(()),
         Some(key) => Err(say(&[key, ": the key is missing"])),
     }
 }
