@@ -257,6 +257,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"service test":         {{counter.URL, file("service.toml", "[[step]]\nexpect.exists = false\n")}},
 		"strategy new":         {{filepath.Join(dir, "mine"), "--lang", "go"}},
 		"strategy vendor":      {{filepath.Join(dir, "mine")}},
+		"strategy link":        {{fixture}},
 		"strategy check":       {{fixture}, {"builtin:hash"}},
 		"strategy describe":    {{"builtin:leastshard"}},
 		"strategy run": {{"builtin:hash", "--op", "rebalance", "--input", input, "--budget", "1m"},
