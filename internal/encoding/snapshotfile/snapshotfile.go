@@ -5,6 +5,7 @@ package snapshotfile
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -116,7 +117,7 @@ func (f *File) complete() error {
 		s.MaxMoves = uint64(len(s.Owners))
 	}
 	if err := s.Validate(f.Shards); err != nil {
-		if d, ok := err.(*pluginapi.DecodeError); ok {
+		if d, ok := errors.AsType[*pluginapi.DecodeError](err); ok {
 			return fault(d.Path, "%s", d.Message)
 		}
 		return err

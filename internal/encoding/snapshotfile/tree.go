@@ -66,7 +66,7 @@ func parseJSON(data []byte) (any, error) {
 	d.UseNumber()
 	tree, err := jsonValue(d, "", 0)
 	if err == nil {
-		if _, err = d.Token(); err == io.EOF {
+		if _, err = d.Token(); errors.Is(err, io.EOF) {
 			return tree, nil
 		}
 		if err == nil {
@@ -74,8 +74,9 @@ func parseJSON(data []byte) (any, error) {
 		}
 	}
 	// The errors and offsets of Token depend on the Go release, so the decoder's view of the whole value decides.
-	_, isSyntax := err.(*json.SyntaxError)
-	truncated := isSyntax && json.NewDecoder(bytes.NewReader(data)).Decode(new(json.RawMessage)) == io.ErrUnexpectedEOF
+	_, isSyntax := errors.AsType[*json.SyntaxError](err)
+	truncated := isSyntax &&
+		errors.Is(json.NewDecoder(bytes.NewReader(data)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF)
 	if truncated || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errors.New("it ends too early")
 	}

@@ -1,8 +1,7 @@
-// Package coordinator decides who owns which shard. It holds the replicated [State], changed by committed log
-// entries alone and the same on every raft server, and the leader's [Machine] over it: events in, commands
-// out. It is pure: no goroutine, no clock, no context, no logger, nothing that ranges over a map into its
-// output; internal/cluster/control carries out commands and logs. It imports only pure packages, some of which
-// are under internal/.
+// Package coordinator decides who owns which shard. Its [Machine] runs on every Raft server, and applies committed log
+// entries to the replicated state. On the leader it also takes events and returns commands. It is pure: it has no
+// goroutine, clock, context or logger, and no output depends on the order of a map. internal/cluster/control executes
+// the commands.
 //
 // The state is implemented by internal/placement/metadata, whose comment defines the terms. It also chooses the
 // successor of a failed owner: the healthiest in-sync replica. All other owners are proposed by

@@ -12,8 +12,9 @@
 // Every member renews a lease with the leader, whose record is the [Ledger]. The member counts the lease's duration
 // (TTL) from when it sent the renewal. The leader counts from its arrival, and adds a margin of a tenth for clock
 // drift, so the member stops first. The leader commits a log entry before it acknowledges, so a deposed leader grants
-// nothing, and a new one need only assume that everybody holds a lease for the longest TTL. An acknowledgement names
-// the revision (log index) of the shard map that the member must have, so it covers no shard that was fenced by then.
+// nothing, and a new one need only assume that everybody holds a lease for the longest TTL, which package
+// coordinator computes when it begins to lead. An acknowledgement names the revision (log index) of the shard map that
+// the member must have, so it covers no shard that was fenced by then.
 //
 // # The short lease
 //

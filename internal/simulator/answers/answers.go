@@ -182,7 +182,7 @@ func (c *Case) failed(err error) (done bool, _ error) {
 	case c.Error == "":
 		return true, err
 	case !strings.Contains(err.Error(), c.Error):
-		return true, fmt.Errorf("the error %q, want one with %q", err, c.Error)
+		return true, fmt.Errorf("the error %q, want one with %q", err.Error(), c.Error)
 	}
 	return true, nil
 }

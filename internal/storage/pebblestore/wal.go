@@ -137,6 +137,9 @@ func (g *guard) replay(path string) ([]byte, error) {
 	if !found {
 		// Only the last log may have a torn tail.
 		if errors.Is(err, io.EOF) || errors.Is(err, record.ErrUnexpectedEOF) && g.isLastLog(number) {
+			if g.wal.salt == nil && len(b) > end+maxTrailer { // without markers, damage looks the same
+				return b[:end], g.keepDamaged(path)
+			}
 			return b[:end], nil
 		}
 		corrupt = number

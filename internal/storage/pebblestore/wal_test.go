@@ -112,6 +112,17 @@ func TestAcceptedLoss(t *testing.T) {
 	require.NotContains(t, snapshot(t, fs), accept)
 }
 
+// A log of store format 1 has no markers, so damage cannot be told from a torn write. What is dropped is kept.
+func TestLogWithoutMarkersIsKept(t *testing.T) {
+	fs, log, ends := crashedAfter(t, documents(0, 5, 100))
+	require.NoError(t, fs.Remove("store/"+saltFile))
+	flip(t, fs, log, ends[1]+30)
+	damaged := content(t, fs, log)
+	s := open(t, "store", fs)
+	require.NoError(t, s.Close())
+	require.Equal(t, damaged, content(t, fs, log+".damaged"))
+}
+
 // Writes that were never synced may reach the disk in any order. A hole among them is no damage.
 func TestHoleInUnsyncedTail(t *testing.T) {
 	fs := vfs.NewCrashableMem()

@@ -17,7 +17,8 @@ type Config struct {
 	MaxLog int64
 	// MaxTail bounds the bytes of committed records that this node keeps for former replicas; default 128 MiB.
 	MaxTail int64
-	// Timeout is how long a follower may delay a record; default 1 s. All other durations derive from it.
+	// Timeout is how long a follower may delay a record; default 1 s. It grows while this node's own disk stalls, and
+	// does not apply to a follower that is suspected. All other durations derive from it.
 	Timeout time.Duration
 	Off     Mutations
 }
@@ -65,7 +66,7 @@ type Head struct {
 	Corrupt bool `cbor:"6,keyasint,omitempty"`
 	// Lags is true while a joiner has no record of Term yet, so a replica of an older term may have more.
 	Lags bool `cbor:"7,keyasint,omitempty"`
-	// Lineage is that of the store when the replica was last known to be complete.
+	// Lineage is that of the store when the replica was last confirmed.
 	Lineage Lineage `cbor:"8,keyasint,omitempty"`
 }
 

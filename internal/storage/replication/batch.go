@@ -1,20 +1,20 @@
 package replication
 
 // An owner can batch its appends. A record that is Appended with Batched gets its position and hash at once, but is
-// neither written nor sent before the next Flush. That emits one Write for each shard with such records, and one Append
-// for each of its replicas. The shell puts the writes of all shards into one disk write, and the messages into one
-// frame per peer.
+// neither written nor sent before the next Flush. That emits one Write for each shard with such records, and Appends
+// for its followers. The shell puts the writes of all shards into one disk write, and the messages into one frame per
+// peer.
 //
 // Batching only delays. A record is sent no earlier than it is given to the disk, and commits by the same rule (C1).
-// Every event that can change a shard's owner, set or disk flushes first, and so does a tick, so a busy disk cannot
-// hold a record back for long enough that a replica seems silent.
+// Every event that can change a shard's owner, set or disk flushes first, unless the disk has failed. So does a tick,
+// so a busy disk cannot hold a record back for long enough that a replica seems silent. Flush itself does nothing else.
 
 // keepsBatch reports whether batched records may go on waiting across an event.
 func keepsBatch(ev Event) bool {
 	switch ev.(type) {
 	case Appended, Received, Written, Scanned, Polled:
 		return true
-	case Lost: // there is no disk to write to, and lose discards them
+	case Lost: // there is no disk to write to, and handleLost discards them
 		return true
 	}
 	return false

@@ -17,13 +17,18 @@
 //     followers. Each grant of the shard to an owner has a higher epoch. The next owner is the successor.
 //   - A [Term] is an epoch, plus a counter that rises when the owner's disk fails. It is not Raft's term.
 //   - The in-sync set, or just the set, has the stores that may own the shard, including the owner's. Its minimum is
-//     the shard's min_replicas. A former replica has left the set, and keeps its data until it is replaced.
+//     the shard's min_replicas. A former replica has left the set, and keeps its data until it is replaced. A minimum
+//     of 0 occurs only in a shard from before cluster version 5, until the log has raised it. It commits like 1, but
+//     such a shard is neither confirmed nor handed over.
+//   - A standby is a store that the leader wants in the set beside the owner's. The target is where the shard moves.
+//     A set is fresh until it first reaches its minimum. A member is one process of a node.
 //   - A joiner is the one replica that is being added to the set. A task is the map's number for that assignment.
 //   - The owner counts a follower if commits wait for it. It counts every follower of the set, and a joiner from the
 //     stage [Counted] on.
 //   - A record is durable on a replica once that disk has synced it. It is applied once the rows have its changes.
 //   - A replica is complete if its rows and records give a state that the shard once had, unlike half a snapshot.
-//   - A replica is confirmed once this process has seen it agree with the set. Before, its disk may be an old image.
+//   - A replica is confirmed once this process has seen it agree with the set, or has wiped it for a snapshot. Before,
+//     and again after a disk failure, its disk may be an old image.
 //
 // # When a write is acknowledged
 //
@@ -64,9 +69,9 @@
 // # Why an acknowledged write survives
 //
 // Every store of the set has every committed record (C1). The owner counts a joiner before it asks the leader to add
-// it, and asks only once the joiner has all records from before it was counted. It counts a failed follower until the
-// map shows its removal. So the owner counts at least the stores of the leader's set, however late its map is. The
-// leader ignores a request with an outdated epoch, set number or task (C2).
+// it, and asks only once the joiner has all records from before it was counted. It counts a failed follower of the
+// set until the map shows its removal. So the owner counts at least the stores of the leader's set, however late its
+// map is. The leader ignores a request with an outdated epoch, set number or task (C2).
 //
 // The leader chooses a successor from the set (C3), so the successor has every committed record. It does not know which
 // of its last records those are, so it keeps them all. It appends a first record without rows, and serves neither reads

@@ -11,8 +11,8 @@ import (
 
 // C9: an owner whose disk is full, hangs, keeps failing or is corrupt hands the shard to a healthy in-sync replica. It
 // probes the replicas and asks the leader, neither of which writes to its disk. It leaves the set if its data is
-// corrupt or the others make up the minimum. Otherwise it stays, and the new owner treats it as any stalled replica.
-// If no replica is healthy, the shard stays where it is.
+// corrupt or the healthy others make up the minimum. Otherwise it stays, and the new owner treats it as any stalled
+// replica. If no replica is healthy, the shard stays where it is.
 
 const reasonCorrupt = "its replica is corrupt"
 
@@ -89,7 +89,7 @@ func (m *Machine) diagnose() {
 	}
 }
 
-// verified persists whether a replica is corrupt, so that it cannot rejoin by catching up after a restart.
+// handleVerified persists whether a replica is corrupt, so that it cannot rejoin by catching up after a restart.
 func (m *Machine) handleVerified(ev Verified) {
 	s := m.shards[ev.Place]
 	// Nothing is written before the map has come: a stale store must register with the count that it was found with.

@@ -8,8 +8,9 @@ import "fmt"
 //
 //   - The store has lost nothing. Before it reports a batch as durable, it copies its Checkpoint to a witness outside
 //     the log. If it opens at or after that checkpoint it keeps its Lineage; otherwise it starts a new one.
-//   - The replica was complete in this lineage. Its head gets the lineage only once it has been in step with the set.
-//     A doubt therefore outlasts any number of restarts, although each of them leaves a valid witness.
+//   - The replica was complete in this lineage. Its head gets the lineage only once it is confirmed, and a head
+//     that is still being filled proves nothing. A doubt therefore outlasts any number of restarts, although each of
+//     them leaves a valid witness.
 
 // Lineage identifies a period in which a store has lost no durable write. Zero proves nothing.
 type Lineage uint64

@@ -7,8 +7,9 @@ import "slices"
 // asks for a set without its own store. It has served nothing by then, since its first record is not committed.
 //
 // A follower cannot always tell whether its additional records were acknowledged. It assumes so while the owner is
-// unconfirmed, which lasts from the start of the owner's process until its replica has agreed with the set. A running
-// standby that succeeds a failed owner is confirmed, so an ordinary failover rebuilds no replica.
+// unconfirmed, which lasts from the start of the owner's process, or a failure of its disk, until its replica has
+// agreed with the set. A running standby that succeeds a failed owner is confirmed, so an ordinary failover rebuilds no
+// replica.
 
 // isAhead reports whether this replica has changes that a new owner lacks, and that may have been acknowledged.
 func (s *shard) isAhead(msg *Message) bool {
