@@ -151,7 +151,8 @@ func TestLongUpgradeBeforeActivation(t *testing.T) {
 	if *released == "" {
 		t.Skip("no -e2e.released")
 	}
-	older, config := olderReplicator(t)
+	older, _ := olderReplicator(t)
+	config := filepath.Join(checkOut(t, *released), "node.toml") // version 1 stores no state
 	c := firstRelease(t)
 	for _, n := range c.nodes {
 		n.binary, n.config = older, config
