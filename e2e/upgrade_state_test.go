@@ -80,7 +80,7 @@ func (n *node) awaitDefaultStrategies() {
 		var v struct {
 			Strategies []struct {
 				Source, Digest string
-				Drift          []any
+				Drift          []struct{ Differs []string }
 			}
 		}
 		if err := n.get("/cluster/strategies", &v); err != nil || len(v.Strategies) == 0 {
@@ -88,8 +88,13 @@ func (n *node) awaitDefaultStrategies() {
 		}
 		for _, s := range v.Strategies {
 			_, digest, _ := strategies.Builtin(strings.TrimPrefix(s.Source, "builtin:"))
-			if s.Digest != digest || len(s.Drift) > 0 {
+			if s.Digest != digest {
 				return fmt.Errorf("a type has %+v", s)
+			}
+			for _, d := range s.Drift {
+				if !slices.Equal(d.Differs, []string{"config"}) { // the test's file has other settings
+					return fmt.Errorf("a type has %+v", s)
+				}
 			}
 		}
 		return nil

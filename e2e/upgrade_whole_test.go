@@ -151,11 +151,11 @@ func TestLongUpgradeBeforeActivation(t *testing.T) {
 	if *released == "" {
 		t.Skip("no -e2e.released")
 	}
-	older, _ := olderReplicator(t)
-	config := filepath.Join(checkOut(t, *released), "node.toml") // version 1 stores no state
+	older, config := olderReplicator(t)
 	c := firstRelease(t)
 	for _, n := range c.nodes {
 		n.binary, n.config = older, config
+		n.set = []string{"type.counter.persistence=memory", "type.kv.persistence=memory"} // version 1 stores nothing
 	}
 	startAll(c.nodes...)
 	a := c.nodes[0]
