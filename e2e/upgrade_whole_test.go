@@ -155,6 +155,7 @@ func TestLongUpgradeBeforeActivation(t *testing.T) {
 	c := firstRelease(t)
 	for _, n := range c.nodes {
 		n.binary, n.config = older, config
+		n.set = []string{"type.counter.persistence=memory", "type.kv.persistence=memory"} // version 1 stores nothing
 	}
 	startAll(c.nodes...)
 	a := c.nodes[0]
