@@ -463,6 +463,8 @@ type StrategyOutcome struct {
 	Failure string            `cbor:"2,keyasint,omitempty"` // empty: it worked
 	// Finding, if set, is reported in the place of a call's outcome.
 	Finding *StrategyFinding `cbor:"3,keyasint,omitempty" since:"11"`
+	// Require, if set, is likewise reported in its place.
+	Require RequireStatus `cbor:"4,keyasint,omitempty" since:"14"`
 }
 
 // SetShadow runs a strategy beside the one in force of a type, without effect, if the strategy in force is still

@@ -28,3 +28,17 @@ const RefusedKeySeparator = "key_separator"
 func (g *RegionInfo) HasRules() bool {
 	return g.Require != "" || len(g.Prefer) > 0 || g.ColocateWith != "" || g.KeySeparator != ""
 }
+
+// RequireStatus says whether a strategy is a policy with a Require.
+type RequireStatus uint8
+
+// The values are in the log.
+const (
+	RequireUnknown  RequireStatus = iota // no leader has read the module yet
+	RequireAbsent                        // it has none
+	RequirePresent                       // it has one
+	RequireNotFound                      // it exports no terms, and its goal has shown none on the hosts so far
+)
+
+// Possible reports whether the strategy has a Require, or has not been read.
+func (s RequireStatus) Possible() bool { return s == RequireUnknown || s == RequirePresent }

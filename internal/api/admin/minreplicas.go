@@ -31,6 +31,8 @@ type minimum struct {
 	OfNewShard int `cbor:"1,keyasint"`           // lower than Value until the cluster has had that many hosts
 	Standby    int `cbor:"2,keyasint,omitempty"` // the highest in the files of its hosts
 	Default    int `cbor:"3,keyasint,omitempty"` // the value of a file that leaves it to the cluster
+	// Policy says what the Require of the type's policy means for its standbys. It may be empty.
+	Policy string `cbor:"4,keyasint,omitempty"`
 }
 
 // minimums has an entry for each type with embedded persistence.
@@ -56,7 +58,7 @@ func (a *replicationAPI) minimums(ctx context.Context) (minimums, error) {
 				if s.Persistence(t) == protocol.PersistEmbedded {
 					value, ofNewShard := s.MinReplicas(t)
 					standard := s.Type(t).DefaultMinReplicas()
-					m[t] = minimum{value, ofNewShard, s.ReplicasWanted(t) - 1, int(standard)}
+					m[t] = minimum{value, ofNewShard, s.ReplicasWanted(t) - 1, int(standard), s.Type(t).PolicyWarning()}
 				}
 			}
 		})
@@ -119,6 +121,9 @@ func driftOf(t sharding.TypeName, m minimum, reports []healthReport) (drift []sp
 func minimumWarnings(all minimums, reports []healthReport) (warnings []string) {
 	for _, t := range all.types() {
 		m := all[t]
+		if m.Policy != "" {
+			warnings = append(warnings, m.Policy)
+		}
 		if m.OfNewShard < m.Value {
 			warnings = append(warnings, fmt.Sprintf("min_replicas of %s is %d, but the cluster has only had %s for "+
 				"it: writes are acknowledged by fewer disks until more nodes join", t, m.Value,
@@ -155,7 +160,8 @@ func (a *replicationAPI) pendingDefaults() (warnings []string) {
 			continue
 		}
 		warnings = append(warnings, fmt.Sprintf("%s sets no standby, so each shard gets %s once cluster version %d "+
-			"is active: the shards on node %s will take about %d MiB more on other nodes", t,
+			"is active, unless its policy has a Require: the shards on node %s will take about %d MiB more on "+
+			"other nodes", t,
 			counted(others, "standby", "standbys"), protocol.VersionOfSafeDefaults, a.self.Node,
 			(int64(others)*a.replicas.TypeBytes(t)+1<<20-1)>>20))
 	}

@@ -12,6 +12,9 @@ func (s scrape) rules(types []sharding.TypeName) {
 		for i, t := range types {
 			status := state.Rules(t)
 			apart[i], violations[i] = status.Colocation.Apart, status.BelowCount
+			if known := state.Type(t); known != nil {
+				violations[i] += known.UnboundStandbys()
+			}
 			for _, v := range admin.Violations(status) {
 				violations[i] += v.Shards + v.Standbys + v.Stale
 			}

@@ -121,6 +121,8 @@ type (
 		Plan    pluginapi.Plan
 		Failure *StrategyFailure
 		Record  [32]byte // digest of the input, to find the record
+		// Terms are those of a policy with a Require for the same input, even if the call has failed. It may be nil.
+		Terms *scheduler.Terms
 	}
 	// Requested is an operator's or a node's request, answered by Answer with the same ID.
 	Requested struct {
@@ -312,7 +314,7 @@ type (
 	}
 	// PrepareStrategy: a strategy became active (told on every server), or this server leads
 	// now: the shell fetches, compiles and warms it. Where it can't be had, AskStrategy is
-	// answered with the failure "missing": then hash gives homes and nothing moves.
+	// answered with the failure "missing": then nothing moves, and hash gives homes unless it may have a Require.
 	PrepareStrategy struct {
 		Type sharding.TypeName
 		Spec protocol.StrategySpec

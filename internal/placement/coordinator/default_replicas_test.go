@@ -12,6 +12,7 @@ import (
 func newKeepersByDefault(t *testing.T) *keepers {
 	k := newKeepers(t, 6, 0)
 	k.region.DefaultStandby, k.region.DefaultMinReplicas = true, true
+	k.readTerms()
 	return k
 }
 
@@ -75,6 +76,7 @@ func TestDefaultReplicasFollowTheEndOfADrain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := newKeepersAt(t, protocol.VersionOfSafeDefaults-1, 6, 0, "a", "b")
+			k.readTerms()
 			require.Empty(t, k.ask(drain(true)).Err)
 			require.Empty(t, k.ask(ActivateVersion{Version: protocol.Version}).Err)
 			k.region.DefaultStandby, k.region.DefaultMinReplicas = true, true

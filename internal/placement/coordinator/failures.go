@@ -4,13 +4,15 @@ import (
 	"cmp"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
 )
 
 // A strategy that fails soon after a swap is rolled back, because the swap is the likely cause. One that has been
 // working has more likely been outgrown by the cluster, and its predecessor would rearrange all shards for no gain. So
 // it stays active: its failed rebalances move nothing, and its failed allocations fall back to the hash. The leader
-// reports the finding failed-call until a call succeeds.
+// reports the finding failed-call until a call succeeds. The same holds for a policy whose predecessor lacks one of its
+// rules.
 
 // failuresRollBack reports whether the failed calls of a type's strategy count towards a rollback.
 func (m *Machine) failuresRollBack(t *metadata.Type) bool {
@@ -50,6 +52,9 @@ func (r *run) failedCalls(t *metadata.Type) []finding.Finding {
 	if r.streak.seq != t.StrategySeq() || r.streak.calls < limit {
 		return nil
 	}
-	const effect = "; it has worked before, so it stays active and shards stay in place: raise its limits or swap it"
+	effect := "; it has worked before, so it stays active and shards stay in place: raise its limits or swap it"
+	if r.scheduler.Rules().Status() == protocol.RequirePresent {
+		effect = "; it stays active, so that its Require holds, and shards stay in place: raise its limits or swap it"
+	}
 	return []finding.Finding{{Name: finding.FailedCall, Detail: metadata.Clip(r.failure.Failure.String()) + effect}}
 }

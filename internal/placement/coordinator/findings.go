@@ -80,11 +80,16 @@ func (m *Machine) monitorDecision(r *run, t *metadata.Type, c *scheduler.Call, r
 		w.Rebalanced(m.at, c.Input, reply.Plan)
 	} else if t.Owner(c.Shards[0]) == 0 { // the shards of a drain are served while they wait
 		w.Allocated(m.at, c.Input, c.Shards, reply.Homes)
+		for k, i := range c.Shards {
+			if reply.Homes.Nodes[k] == pluginapi.NoTarget && r.scheduler.Rules().Strands(c, i) {
+				w.Excuse(i)
+			}
+		}
 	}
 	before := w.reported
 	w.reported = map[finding.Name]bool{}
 	for _, f := range m.Findings(t.Name()) {
-		revert := m.onProbation(t) && m.state.FindingPolicy(t.Name()).Enforce
+		revert := m.onProbation(t) && m.state.FindingPolicy(t.Name()).Enforce && m.mayRevert(r, t)
 		w.reported[f.Name] = revert
 		if reverted, known := before[f.Name]; !known || revert && !reverted {
 			m.reportFinding(r, t, f, revert)

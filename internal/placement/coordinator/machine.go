@@ -43,6 +43,8 @@ type Machine struct {
 	// and a call may be answered in a later one, and must not be taken for one of its own.
 	commands, asks uint64
 
+	held []heldRequest // they outlast a term, so that they are answered
+
 	leadership
 }
 
@@ -178,14 +180,17 @@ func (m *Machine) Step(at sharding.Instant, ev Event) []Command {
 		m.raftVoters = ev.Servers
 	case StrategyAnswered:
 		m.answered(ev)
+	case TermsAnswered:
+		m.termsAnswered(ev)
 	case Requested:
-		m.requested(ev)
+		m.held = append(m.held, heldRequest{ev, m.at.Add(termsTimeout)})
 	case WorkersCalled:
 		m.workersCalled(ev)
 	}
 	if c, ok := ev.(Committed); ok && c.More {
 		return m.cmds
 	}
+	m.releaseHeld()
 	if m.active && m.state.Created() {
 		m.drive()
 	}
@@ -220,7 +225,14 @@ func (m *Machine) propose(e *protocol.Entry, done func(Result)) {
 	m.writeUnder(e)
 	e.Term, e.Now = m.term, m.wall
 	e.Command = protocol.Command{Client: m.cfg.Self.Incarnation, Seq: m.commands}
+	inFlight := m.countInFlight(e)
+	if inFlight != nil {
+		*inFlight++
+	}
 	m.pending[m.commands] = pending{done: func(r Result) {
+		if inFlight != nil {
+			*inFlight--
+		}
 		if r.Code != "" && r.Code != CodeNotLeader && r.Code != CodeUnknownOutcome {
 			m.note(Note{Kind: NoteEntryRefused, Level: Warn, Text: fmt.Sprintf("%s: %s (%s)", e.Kind, r.Detail,
 				r.Code)})
@@ -317,6 +329,11 @@ func (m *Machine) committed(ev Committed) {
 			} else if t := m.state.Type(reshardedBy(ev.Entry)); t != nil && reshardEnded(t) {
 				m.run(t).scheduler.RequestRebalance(protocol.CauseInterval)
 			}
+			if o := ev.Entry.StrategyOutcome; o != nil && o.Require != protocol.RequireUnknown {
+				m.run(m.state.Type(o.Type)).scheduler.ReviewStandbys()
+			} else if t := m.state.Type(r.Strategy); t != nil && t.StandbysWanted() > 0 && !t.HasStandbys() {
+				m.run(t).scheduler.ReviewStandbys() // the default may have begun to apply
+			}
 			m.tell(ev.Entry, r)
 		}
 	}
@@ -404,6 +421,7 @@ func (m *Machine) drive() {
 		m.driveHandovers(r, t)
 		m.driveSplits(r, t)
 		m.driveSets(r, t)
+		m.driveTerms(r, t)
 		r.scheduler.Drive()
 	}
 	m.driveStarts()

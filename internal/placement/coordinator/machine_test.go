@@ -46,6 +46,8 @@ type rig struct {
 	at    sharding.Instant
 	index uint64
 	term  uint64
+
+	modules *modules // if set, it answers the calls
 }
 
 func newRig(t *testing.T, cfg Config) *rig {
@@ -106,6 +108,9 @@ func (r *rig) contact(n string, shards ...sharding.ShardID) []Command {
 
 // answer runs the native strategy for each question and commits what follows.
 func (r *rig) answer(cmds []Command) []Command {
+	if r.modules != nil {
+		return r.modules.answer(r, cmds)
+	}
 	all := cmds
 	for asks := of[AskStrategy](cmds); len(asks) > 0; {
 		ev := StrategyAnswered{Ask: asks[0].Ask}

@@ -135,6 +135,9 @@ func (m *Machine) tellStrategies(e *protocol.Entry, r Result) {
 			})
 		}
 	case protocol.KindStrategyOutcome:
+		if o := e.StrategyOutcome; o.Require == protocol.RequirePresent && m.state.Type(o.Type).PolicyWarning() != "" {
+			m.note(Note{Kind: NoteRuleSet, Level: Warn, Type: o.Type, Text: m.state.Type(o.Type).PolicyWarning()})
+		}
 		if r.Strategy != "" {
 			v, _ := m.state.Strategy(r.Strategy)
 			m.note(Note{

@@ -102,6 +102,9 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 			if r := m.state.Type(q.Type).CheckPlacement(q.Node); r.Code != "" {
 				return nil, r
 			}
+			if r := m.checkRequire(m.state.Type(q.Type), uint32(q.Shard), n); r.Code != "" {
+				return nil, r
+			}
 		}
 		return &protocol.Entry{
 			Kind:     protocol.KindPinShard,
@@ -203,6 +206,8 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 			m.state.Store(t.StoreOf(i)).Node, copyObstacle(m.state, t, i, n))
 	case t.Node(n).Forbidden:
 		return nil, t.CheckPlacement(q.To)
+	case owner != to && m.checkRequire(t, i, n).Code != "":
+		return nil, m.checkRequire(t, i, n)
 	case !t.Eligible(to) && t.HasWorkers():
 		return nil, refuse(CodeRefused, "worker %s is draining or ending: see drover cluster workers %s", q.To, q.Type)
 	case !t.Eligible(to):

@@ -1,7 +1,9 @@
 package coordinator
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/sharding"
@@ -11,7 +13,7 @@ import (
 type Obstacles struct {
 	// Blocked says why the shard has no owner, cannot leave a draining node, or was last refused a move.
 	Blocked string
-	// Violation says which of its replicas and pins break the type's require.
+	// Violation says which of its replicas and pins break the type's require, or the Require of its policy.
 	Violation string
 	// MissingRole is the role that the node with its state lacks.
 	MissingRole string
@@ -40,5 +42,10 @@ func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o O
 		}
 	}
 	o.Violation = t.Violation(i)
+	if r, owner := m.runs[name], s.MemberAt(t.Owner(i)); r != nil && r.scheduler.Rules().Broken(i, owner) != "" {
+		text := fmt.Sprintf("node %s has it, and the policy's %s forbids that node", owner.Node,
+			r.scheduler.Rules().Broken(i, owner))
+		o.Violation = strings.TrimSuffix(text+"; "+o.Violation, "; ")
+	}
 	return o
 }

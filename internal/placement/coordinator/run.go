@@ -22,6 +22,7 @@ type run struct {
 	splitting  splitting
 	monitoring monitoring
 	streak     failureStreak
+	reading    reading
 
 	started   []protocol.ShardEpoch // confirmed; their handovers can be forgotten
 	confirmed map[uint32]sharding.Epoch

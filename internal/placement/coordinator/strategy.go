@@ -34,6 +34,7 @@ func (m *Machine) answered(ev StrategyAnswered) {
 		if call == nil || call.ID != ev.Ask {
 			continue
 		}
+		r.takeTerms(call, ev.Terms)
 		failure := ev.check(call)
 		reply := &scheduler.Reply{Verdict: verdictOK, Homes: ev.Homes, Plan: ev.Plan, Record: ev.Record}
 		if failure != nil {
@@ -64,6 +65,9 @@ func (ev *StrategyAnswered) check(c *scheduler.Call) *StrategyFailure {
 	} else if err = decision.CheckHomes(c.Input, c.Shards, ev.Homes.Nodes); err == nil {
 		err = decision.CheckStandbyHomes(c.Input, c.Shards, ev.Homes)
 	}
+	if err == nil {
+		err = ev.breaksTerms(c)
+	}
 	if err != nil {
 		return &StrategyFailure{Verdict: verdictOutput, Detail: err.Error()}
 	}
@@ -87,7 +91,7 @@ func (m *Machine) strategyFailed(r *run, t *metadata.Type, f *StrategyFailure) {
 	if missing {
 		r.missing = t.StrategySeq()
 	}
-	rollsBack := atFault && m.failuresRollBack(t)
+	rollsBack := atFault && m.failuresRollBack(t) && m.mayRevert(r, t)
 	if atFault && !rollsBack {
 		isNews = m.extendStreak(r, t)
 	}

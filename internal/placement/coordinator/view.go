@@ -73,6 +73,8 @@ func (v *view) Charge(count int, each time.Duration)    { v.m.charge(count, each
 func (v *view) HasTime() bool                           { return v.m.hasTime() }
 func (v *view) Fits(count int, each time.Duration) bool { return v.m.fitsStep(count, each) }
 
+func (v *view) Swapping() bool { return v.r.reading.swaps > 0 }
+
 // Random returns the next number of a splitmix64 sequence.
 func (v *view) Random() uint64 {
 	v.m.seed += 0x9e3779b97f4a7c15

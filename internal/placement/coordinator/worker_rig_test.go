@@ -249,6 +249,9 @@ func (r *workerRig) failOver() {
 	snapshot, err := r.m.Snapshot()
 	require.NoError(r, err)
 	r.m = New(Config{Self: who("y")})
+	if r.modules != nil {
+		r.m.ReadTerms()
+	}
 	require.NoError(r, r.m.Restore(snapshot))
 	r.step(r.ticked())
 	r.answer(r.lead(r.term + 1))

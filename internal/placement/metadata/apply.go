@@ -59,6 +59,9 @@ func (s *State) Apply(index, term uint64, e *protocol.Entry) Result {
 	s.now, s.entryTime = max(s.now, e.Now), e.Now
 	s.touched = nil
 	r := s.apply(e)
+	if r.Strategy != "" {
+		s.Type(r.Strategy).adoptDefaults()
+	}
 	s.reviewSplits(r.Members)
 	s.assignWaiting(e.Kind)
 	for _, t := range s.types { // or a Raft follower would have to index all shards once it leads

@@ -156,6 +156,11 @@ func (t *Type) applyStrategyOutcome(o *protocol.StrategyOutcome) Result {
 	if o.Seq != g.Seq || g.Seq == 0 {
 		return refuse(CodeConflict, "strategy %d of %s is not in force any more", o.Seq, o.Type)
 	}
+	if o.Require != protocol.RequireUnknown && t.cluster.version >= protocol.VersionOfSafeDefaults {
+		g.Require = o.Require
+		t.adoptDefaults()
+		return Result{}
+	}
 	if f := o.Finding; f != nil {
 		if !f.Revert {
 			return Result{}
@@ -199,7 +204,7 @@ var fallbackSpec = protocol.StrategySpec{Source: "builtin:hash"}
 
 func (g *strategyState) activate(spec protocol.StrategySpec) {
 	g.Seq++
-	g.Spec, g.Worked, g.Failed = spec, false, 0
+	g.Spec, g.Worked, g.Failed, g.Require = spec, false, 0, protocol.RequireUnknown
 }
 
 // forget takes a strategy from those that can be gone back to.

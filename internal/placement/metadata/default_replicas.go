@@ -16,6 +16,9 @@ import (
 //
 // The most hosts that the type has had at once count, so a failure never lowers either value. The defaults begin with
 // cluster version 14, because a rollback could not lower min_replicas again.
+//
+// A policy's Require does not bind standbys. So hosts are not counted while the strategy has one, nor until a leader
+// has put into the log that it has none.
 
 // defaultMinimum is the default of min_replicas from two hosts on.
 const defaultMinimum = 2
@@ -26,7 +29,7 @@ func (t *Type) adoptDefaults() {
 	if s.version < protocol.VersionOfSafeDefaults || !t.HasReplicas() {
 		return
 	}
-	if t.minimum.Permitted < maxReplicas {
+	if t.minimum.Permitted < maxReplicas && !t.PolicyRequire().Possible() {
 		t.minimum.Permitted = max(t.minimum.Permitted, uint8(min(len(t.permittedHosts(t.parsed)), maxReplicas)))
 		delete(s.memberIndex().standbys, t)
 	}
@@ -57,10 +60,16 @@ func (t *Type) FiledMinReplicas(g *protocol.RegionInfo) int {
 
 // mostStandbys returns what StandbysWanted becomes once the type has enough hosts.
 func (t *Type) mostStandbys() int {
-	for _, n := range t.cluster.Slots() {
-		if g := t.cluster.slots[n].reg.Region(t.name); g != nil && g.Hosts && g.DefaultStandby {
-			return protocol.MaxStandbys
-		}
+	if t.leavesStandby() && t.PolicyRequire() != protocol.RequirePresent {
+		return protocol.MaxStandbys
 	}
 	return t.StandbysWanted()
+}
+
+// leavesStandby reports whether the file of some host leaves standby to the cluster.
+func (t *Type) leavesStandby() bool {
+	return slices.ContainsFunc(t.cluster.Slots(), func(n uint32) bool {
+		g := t.cluster.slots[n].reg.Region(t.name)
+		return g != nil && g.Hosts && g.DefaultStandby
+	})
 }

@@ -189,6 +189,9 @@ func (t *Type) Violation(i uint32) string {
 		texts = append(texts, fmt.Sprintf("its pin is ignored, because node %s does not match require = %q", pin,
 			t.rules.require()))
 	}
+	if c := t.copies[i]; c != nil && !c.Standby.IsZero() && t.PolicyWarning() != "" {
+		texts = append(texts, t.PolicyWarning())
+	}
 	return strings.Join(texts, "; ")
 }
 

@@ -158,6 +158,7 @@ type strategyState struct {
 	Why      string                  `cbor:"5,keyasint"` // that one was reverted
 	Failed   uint32                  `cbor:"6,keyasint"` // the active one's failures in a row
 	Shadow   shadowState             `cbor:"7,keyasint,omitzero"`
+	Require  protocol.RequireStatus  `cbor:"8,keyasint,omitempty" since:"14"` // of the active one
 }
 
 // shadowState is the candidate that runs beside a type's strategy, without effect.

@@ -91,6 +91,12 @@ func (m *Monitor) Allocated(now sharding.Instant, in *pluginapi.Snapshot, shards
 	}
 }
 
+// Excuse says that the strategy was right to decline a shard, because its rules permit no candidate.
+func (m *Monitor) Excuse(shard uint32) {
+	delete(m.declined, shard)
+	delete(m.overdue, shard)
+}
+
 // Rebalanced follows a valid plan. The input must not be changed afterwards.
 func (m *Monitor) Rebalanced(now sharding.Instant, in *pluginapi.Snapshot, plan pluginapi.Plan) {
 	// An operator, or the fallback after a failed call, may have allocated a shard.

@@ -144,6 +144,8 @@ func (s *Scheduler) check(intent Intent) refusal {
 	switch {
 	case g&state != 0 && in.Role == Owner && (v.Shard(i).State != protocol.Homed || v.Busy(i)):
 		return refusal{reason: moving}
+	case in.Cause != Operator && v.breaksRequire(in) != "": // the coordinator checks an operator's, as it does a pin
+		return refusal{v.breaksRequire(in), v.nextInterval()}
 	case g&pause != 0 && v.Cluster().Paused():
 		return refusal{reason: "rebalancing is paused"}
 	case g&nonCandidate != 0 && !s.hosts.isCandidate(in.Target):
@@ -181,6 +183,19 @@ func (s *Scheduler) check(intent Intent) refusal {
 		return refusal{reason: v.conflict(in, target)}
 	}
 	return refusal{}
+}
+
+// breaksRequire returns why the policy's Require does not permit the target of an intent, or "". It does not bind
+// standbys, nor their promotion when the owner ends or fails, because a failover would do the same.
+func (v *View) breaksRequire(in *Intent) string {
+	if in.Role == Standby || in.Target.IsZero() || v.config.OffRules.PolicyMove ||
+		(in.Cause == Shutdown || in.Cause == Evacuation) && v.Shard(in.Shard).HasState && !v.needsCopy(in) {
+		return ""
+	}
+	if in.Cause == Pin && v.config.ReadsTerms && v.Swapping() { // the log does not tie this move to a strategy
+		return "the strategy may be about to change"
+	}
+	return v.rules.refusal(in.Shard, in.Target)
 }
 
 // conflict returns why the log would refuse an intent, or "".

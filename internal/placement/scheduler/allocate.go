@@ -18,6 +18,7 @@ import (
 type allocator struct {
 	env
 	starts        *startLimiter
+	refusals      *refusalLog
 	preallocators []preallocator // are asked in this order, before the strategy
 	// nameStandbys passes on the standbys that the strategy has chosen along with an owner.
 	nameStandbys func(shard uint32, c *Call, nodes []int)
@@ -48,13 +49,15 @@ type pendingAllocation struct {
 	cause     protocol.Cause
 	notBefore sharding.Instant
 	backoff   sharding.Instant // the least notBefore
+	declined  bool             // the strategy has chosen no owner, so workers on which it has failed are offered too
 }
 
 // postpone sets when some shards are due. It ignores those that need no owner.
 func (a *allocator) postpone(shards []uint32, until sharding.Instant) {
 	for _, i := range shards {
 		if p, is := a.pending[i]; is {
-			a.pending[i] = pendingAllocation{p.cause, until, p.backoff}
+			p.notBefore = until
+			a.pending[i] = p
 		}
 	}
 }
@@ -63,7 +66,8 @@ func (a *allocator) postpone(shards []uint32, until sharding.Instant) {
 func (a *allocator) retryNow() {
 	for i, p := range a.pending { // unordered: each gets the same
 		if p.notBefore != p.backoff {
-			a.pending[i] = pendingAllocation{p.cause, p.backoff, p.backoff}
+			p.notBefore = p.backoff
+			a.pending[i] = p
 		}
 	}
 	a.due = 0
@@ -144,6 +148,11 @@ func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 	for k, i := range c.Shards {
 		p, pending := a.pending[i]
 		if !pending || owners[k].IsZero() {
+			continue
+		}
+		if why := v.rules.refusal(i, owners[k]); why != "" && !v.config.OffRules.PolicyHome {
+			a.postpone([]uint32{i}, v.nextInterval())
+			a.refusals.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: why})
 			continue
 		}
 		if k < len(r.Homes.Standbys) && v.HasReplicas() && !c.narrowed() {

@@ -13,8 +13,9 @@ import (
 )
 
 // The strategy is asked to rebalance, or to allocate: to choose owners for shards that have none or must leave theirs.
-// If it fails to allocate, the built-in hash decides. If it fails to rebalance, nothing moves. A module that is still
-// loading has not failed. Its call ends all the same, so that moves which need no strategy go on, and is repeated.
+// If it fails to allocate, the built-in hash decides, among the nodes that a policy's Require permits. If it fails to
+// rebalance, nothing moves. A module that is still loading has not failed. Its call ends all the same, so that moves
+// which need no strategy go on, and is repeated.
 
 const (
 	// ShardsPerCall bounds the shards of one allocation, so that its fuel and its time do not grow with the type.
@@ -69,9 +70,13 @@ type Reply struct {
 
 // newCall returns a call whose candidates have yet to be narrowed.
 func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
+	return s.newCallAmong(op, cause, s.hosts.findCandidates(s.view.Living()))
+}
+
+func (s *Scheduler) newCallAmong(op pluginapi.Op, cause Cause, candidates []sharding.Member) *Call {
 	seq, spec := s.view.Strategy()
 	c := &Call{Op: op, Seq: seq, Spec: *spec, cause: cause, began: s.view.Now()}
-	c.Input, c.members = s.view.Input(s.hosts.findCandidates(s.view.Living()), func(i uint32) bool {
+	c.Input, c.members = s.view.Input(candidates, func(i uint32) bool {
 		return s.failures.backoffs.active(shardKey(ownerMoves, i), c.began)
 	})
 	s.waits.show(c.Input)
@@ -95,7 +100,21 @@ func (s *Scheduler) ask(c *Call) {
 // askForOwners has the strategy choose the owners of some shards. Without a strategy, the hash does so at once.
 func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 	v := s.view
-	c := s.newCall(pluginapi.OpAllocate, cause)
+	c := s.widen(s.allocationCall(cause, shards, s.hosts.findCandidates(v.Living())))
+	if !v.hasModule() {
+		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
+		return
+	}
+	if len(shards) < v.shardsPerCall() && v.Fleet == nil { // a full call spreads its shards itself
+		s.group.allocation = c
+	}
+	s.ask(c)
+}
+
+// allocationCall returns a call that offers those of some candidates that suit all its shards best.
+func (s *Scheduler) allocationCall(cause Cause, shards []uint32, candidates []sharding.Member) *Call {
+	v := s.view
+	c := s.newCallAmong(pluginapi.OpAllocate, cause, candidates)
 	in := c.Input
 	c.Shards, in.Seed = shards, Mix(v.Cluster().Index()^uint64(shards[0])<<32^uint64(len(shards)))
 	for _, i := range shards {
@@ -124,18 +143,11 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 	}
 	permitted := in.Candidates  // a pin holds even where its shard fails
 	if cause != PreferredNode { // a less preferred worker is better than one on which the shard fails
-		v.avoidFailedWorkers(c)
+		v.avoidFailedWorkers(c, s.allocator.pending)
 	}
 	v.narrow(c)
 	c.permitted = permitted
-	if !v.hasModule() {
-		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
-		return
-	}
-	if len(shards) < v.shardsPerCall() && v.Fleet == nil { // a full call spreads its shards itself
-		s.group.allocation = c
-	}
-	s.ask(c)
+	return c
 }
 
 // Fallback allocates shards for a strategy that has failed. A shard goes to a candidate with an in-sync standby, or
@@ -180,7 +192,7 @@ func (s *Scheduler) Finish(r *Reply) bool {
 	case r.Verdict == VerdictLoading:
 		s.awaitModule(c)
 	case c.cause != Reallocation: // only the strategy wanted that move
-		r.Homes = Fallback(c.Input, c.Shards)
+		r.Homes = s.rules.fallback(c)
 		s.allocated(c, r)
 	}
 	return true
@@ -203,7 +215,8 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	for k, i := range c.Shards {
 		owners[k] = c.memberAt(r.Homes.Nodes[k])
 		if pin := s.view.Pin(i); pin != "" { // it holds whatever the strategy says
-			if n := c.Input.NodeIndex(string(pin)); slices.Contains(c.permitted, n) {
+			if n := c.Input.NodeIndex(string(pin)); slices.Contains(c.permitted, n) &&
+				!s.rules.forbids(i, c.members[n]) {
 				owners[k] = c.members[n]
 			}
 		}
@@ -213,6 +226,10 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 			why := "the strategy has chosen no owner: " +
 				cmp.Or(r.reason(k), metadata.Clip(r.Homes.Reason), "it gave no reason")
 			s.refusals.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
+			if p, is := s.allocator.pending[i]; is {
+				p.declined = true
+				s.allocator.pending[i] = p
+			}
 		}
 	}
 	if r.Verdict == VerdictOK && len(declined) > 0 {

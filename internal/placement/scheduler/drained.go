@@ -115,8 +115,8 @@ func (d *drainReturner) run() {
 			delete(d.shards, i)
 		case back && !b.full() && !v.mustLeave(v.ownerOf(i), i):
 			r := d.admit(&b, v.intent(DrainReturn, i, previous, reasonDrainReturn))
-			if r.reason == outranked || d.colocation.follows(i) { // waiting would not help
-				delete(d.shards, i)
+			if r.reason == outranked || d.colocation.follows(i) || v.rules.forbids(i, previous) {
+				delete(d.shards, i) // waiting would not help
 			}
 		}
 	}
@@ -145,7 +145,8 @@ func (d *drainReturner) preallocate(a assigner, shards []uint32) (others []uint3
 	for _, i := range shards {
 		until, previous := d.keptUntil(i, keepFor), v.NodeNamed(d.shards[i].from).Member
 		switch {
-		case d.hosts.isCandidate(previous) && given[previous] >= v.Capacity(v.Cluster().SlotOf(previous)):
+		case v.rules.forbids(i, previous),
+			d.hosts.isCandidate(previous) && given[previous] >= v.Capacity(v.Cluster().SlotOf(previous)):
 			others = append(others, i)
 		case until != 0 && d.hosts.isCandidate(previous):
 			if len(owners) < d.starts.available() {

@@ -27,6 +27,7 @@ func (s *Scheduler) UpdateCandidates(living []sharding.Member) (again bool) {
 		s.standbyRepairer.all = true
 	}
 	if changed.candidates {
+		s.rules.dirty = true
 		s.Rescan()
 		s.returner.next, s.drainReturner.next = 0, 0
 		s.rebalancer.due, s.rebalancer.moved = protocol.CauseMembership, nil
@@ -143,7 +144,7 @@ func (s *Scheduler) OwnerAnswered(from sharding.Member, answer *protocol.ShardsI
 func (s *Scheduler) MembersChanged() {
 	s.Rescan()
 	s.drainReturner.followShutdowns()
-	s.standbyRepairer.all, s.evacuator.next = true, 0
+	s.standbyRepairer.all, s.evacuator.next, s.rules.dirty = true, 0, true
 }
 
 // Rescan follows a change that may let a pinned or draining shard move.
@@ -178,7 +179,7 @@ func (s *Scheduler) AllocateLater(i uint32, cause protocol.Cause) {
 
 // AllocateAfter is Allocate after a backoff, which a change of the candidates does not shorten.
 func (s *Scheduler) AllocateAfter(i uint32, cause protocol.Cause, until sharding.Instant) {
-	s.allocator.pending[i] = pendingAllocation{cause, until, until}
+	s.allocator.pending[i] = pendingAllocation{cause: cause, notBefore: until, backoff: until}
 	s.allocator.due = min(s.allocator.due, until)
 }
 

@@ -15,6 +15,12 @@ func (s *Scheduler) Explain(i uint32) string {
 	_, requested := s.allocator.pending[i]
 	unallocated := shard.Owner == 0 && !shard.HasState
 	keptUntil := s.drainReturner.keptUntil(i, s.view.LongestKeepFor())
+	var ruled string
+	if unallocated && requested {
+		ruled = s.rules.waitsFor(i, s.hosts.findHosts(s.view.Living()))
+	} else if s.view.mustLeave(owner, i) || s.rules.forbids(i, owner.Member) {
+		ruled = s.rules.waitsFor(i, s.hosts.candidates)
+	}
 	switch refused := s.refusals.explain(i); {
 	case s.waits.shards[i] != nil:
 		return s.waits.explain(i, s.drainReturner.holdUntil)
@@ -30,6 +36,11 @@ func (s *Scheduler) Explain(i uint32) string {
 	case s.view.mustLeave(owner, i) && len(s.hosts.candidates) == 0:
 		return fmt.Sprintf("it cannot leave node %s, because no other node can be its owner: it must %s",
 			owner.Member.Node, s.view.Requirements())
+	case ruled != "":
+		return ruled
+	case unallocated && s.view.Now() < s.allocator.pending[i].backoff && s.rules.of(i) != "":
+		return fmt.Sprintf("it keeps failing, and is tried again in %s on a node that the policy's %s permits",
+			s.view.timeUntil(s.allocator.pending[i].backoff), s.rules.of(i))
 	case refused != "":
 		return refused
 	case unallocated && !requested:

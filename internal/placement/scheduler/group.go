@@ -19,6 +19,7 @@ type Config struct {
 	CopyRate          int64
 	Off               health.Mutations
 	OffRules          Mutations
+	ReadsTerms        bool // see coordinator.Machine.ReadTerms
 }
 
 // Mutations names the checks that a mutation test can take out.
@@ -31,6 +32,13 @@ type Mutations struct {
 	Keep       bool // move shards off a forbidden node that no operator has confirmed
 	Prefer     bool // ignore prefer at a failover
 	IdleMoves  bool // let no move wait, and no drained shard return; models have no requests, so they set it too
+
+	// These are about the Require of a policy.
+	Unread     bool // take every node for permitted until the terms have been read
+	PolicyMove bool // do not check the target of a move
+	PolicyHome bool // do not check the owner of an allocation
+	Operator   bool // do not check an operator's move
+	Rollback   bool // roll back to a strategy that lacks a rule
 }
 
 func (c *Config) replaceAfter() time.Duration { return cmp.Or(c.ReplaceAfter, 2*time.Minute) }

@@ -50,7 +50,8 @@ func (v *View) leadOf(i uint32) metadata.Shard {
 
 // mayFollowTo reports whether a shard may follow to the node in a slot.
 func (c *colocation) mayFollowTo(i, slot uint32) bool {
-	return slot != 0 && c.view.Pin(i) == "" && c.hosts.isCandidate(c.view.Node(slot).Member)
+	who := c.view.Node(slot).Member
+	return slot != 0 && c.view.Pin(i) == "" && c.hosts.isCandidate(who) && !c.view.rules.forbids(i, who)
 }
 
 // isLed reports whether a shard belongs on the node of its leading shard. Weaker causes then leave it alone.
@@ -62,8 +63,11 @@ func excludes(n *metadata.Node) bool { return n.Registered && (!n.Hosts || n.For
 // follows reports whether a shard follows its leading shard, or will once that has a healthy owner.
 func (c *colocation) follows(i uint32) bool {
 	l := c.leading
-	return l != nil && !l.allocator.isUnused(l.view.leadingShard(i)) &&
-		(!excludes(c.view.Node(c.view.leadOf(i).Owner)) || c.destination(i) != nil)
+	if l == nil || l.allocator.isUnused(l.view.leadingShard(i)) {
+		return false
+	}
+	n := c.view.Node(c.view.leadOf(i).Owner)
+	return !excludes(n) && !c.view.rules.forbids(i, n.Member) || c.destination(i) != nil
 }
 
 // mayRebalance reports whether the strategy has shards to balance. That of a follower has those that cannot follow.
@@ -73,7 +77,7 @@ func (c *colocation) mayRebalance() bool {
 		return true
 	}
 	if !slices.ContainsFunc(v.Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) &&
-		!slices.Contains(l.view.Owners(), 0) {
+		!slices.Contains(l.view.Owners(), 0) && !v.rules.hasAny() {
 		return false
 	}
 	v.Charge(int(v.NumShards()), CostOfRecord)

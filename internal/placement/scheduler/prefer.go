@@ -96,7 +96,8 @@ func (p *preferrer) run() {
 		if p.cursor >= len(owners) {
 			p.cursor = 0
 		}
-		if i := uint32(p.cursor); worse.Has(owners[i]) && v.Pin(i) == "" && !p.colocation.isLed(i) {
+		if i := uint32(p.cursor); worse.Has(owners[i]) && v.Pin(i) == "" && !p.colocation.isLed(i) &&
+			slices.ContainsFunc(p.hosts.preferred, func(who sharding.Member) bool { return !v.rules.forbids(i, who) }) {
 			found++
 			hasStandby := p.promote(&promotions, i)
 			if !hasStandby {

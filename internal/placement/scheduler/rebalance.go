@@ -147,6 +147,9 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 	affordable := 0
 	for _, mv := range plan.Moves {
 		in := v.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), metadata.Clip(mv.Reason))
+		if rule := v.rules.Broken(mv.Shard, in.from); rule != "" {
+			in.Reason = metadata.Clip(fmt.Sprintf("the policy's %s forbids node %s", rule, in.from.Node))
+		}
 		// State needs a target before it can leave.
 		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil
 		refused := r.admit(&b, in)

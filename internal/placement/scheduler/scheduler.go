@@ -27,6 +27,7 @@ type Scheduler struct {
 	starts     *startLimiter
 	refusals   *refusalLog
 	waits      *waitList
+	rules      *Rules
 
 	// sources has each of the sources below once, under the first cause that it finds.
 	sources         [numCauses]source
@@ -54,6 +55,8 @@ func New(group *Group, view *View) *Scheduler {
 
 func (s *Scheduler) initServices() {
 	v := s.view
+	s.rules = &Rules{view: v}
+	v.rules = s.rules
 	s.hosts = &hosts{view: v}
 	s.moves = &moveTracker{
 		view: v, group: s.group,
@@ -83,7 +86,7 @@ func (s *Scheduler) initSources() {
 		admitted: map[uint32]Intent{}, named: map[uint32][]sharding.Member{},
 	}
 	s.allocator = allocator{
-		env: e, starts: s.starts, nameStandbys: s.standbyRepairer.name,
+		env: e, starts: s.starts, refusals: s.refusals, nameStandbys: s.standbyRepairer.name,
 		preallocators: []preallocator{&s.drainReturner, s.colocation}, pending: map[uint32]pendingAllocation{},
 	}
 	s.evacuator = evacuator{env: e}

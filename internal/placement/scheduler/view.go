@@ -18,6 +18,7 @@ type View struct {
 	Fleet          Fleet // and knows of its workers; nil unless it is a worker type
 
 	config *Config // set by New
+	rules  *Rules  // likewise
 }
 
 // Session is the leader's contact with a member.
@@ -30,6 +31,8 @@ type Session struct {
 // Leader is the leader itself: its time, its contact with the members, its log and its output.
 type Leader interface {
 	Now() sharding.Instant
+	// Swapping reports whether an entry is on its way into the log that may activate another strategy.
+	Swapping() bool
 	// Overdue reports whether expired leases are waiting to be committed. They come before all other work.
 	Overdue() bool
 	Random() uint64

@@ -59,13 +59,16 @@ func (v *View) hideUnfitWorkers(c *Call) {
 }
 
 // avoidFailedWorkers keeps the shards of an allocation from where they are likely to be lost again.
-func (v *View) avoidFailedWorkers(c *Call) {
+func (v *View) avoidFailedWorkers(c *Call, pending map[uint32]pendingAllocation) {
 	fleet := v.Fleet
 	if fleet == nil {
 		return
 	}
 	failed, lately := map[sharding.NodeID]bool{}, map[sharding.NodeID]bool{}
 	for _, i := range c.Shards {
+		if pending[i].declined {
+			continue
+		}
 		failed[fleet.FailedOn(i)] = true
 		for _, name := range fleet.FailedLatelyOn(v.Now(), i) {
 			lately[name] = true

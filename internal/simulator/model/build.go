@@ -82,6 +82,7 @@ func New(ctx context.Context, c Spec, s Strategies) (*Model, error) {
 		}
 	}
 	m.now, m.afterEvents = start, nil
+	m.readTermsFrom(s)
 	m.Elect()
 	m.flush()
 	if slices.ContainsFunc(c.Types, lacksStandbys) {

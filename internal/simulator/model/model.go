@@ -38,6 +38,12 @@ type Strategies interface {
 	ResetMemos()
 }
 
+// TermsReader is implemented by Strategies that read a policy's terms on request, as a node does. Otherwise its Require
+// binds the coordinator only from the first reply that has terms.
+type TermsReader interface {
+	ReadTerms(coordinator.AskTerms) (coordinator.TermsAnswered, error)
+}
+
 // InputError says that the caller has asked for something that no cluster would accept.
 type InputError struct{ Detail, Hint string }
 
@@ -50,6 +56,7 @@ type Model struct {
 	ctx        context.Context
 	from       *coordinator.Capture
 	strategies Strategies
+	terms      TermsReader // nil if strategies is none
 	Machine    *coordinator.Machine
 	State      *metadata.State
 	Err        error // the first; it ends the simulation
@@ -109,6 +116,7 @@ func Restore(ctx context.Context, from *coordinator.Capture, strategies Strategi
 		}
 	}
 	m := newModel(ctx, from, machine, strategies)
+	m.readTermsFrom(strategies)
 	m.restoreNodes()
 	m.restoreWorkers()
 	m.restoreLoads()
@@ -160,7 +168,7 @@ func (m *Model) step(ev coordinator.Event) {
 			if _, isMap := cmd.Message.(*protocol.ShardMapUpdate); !isMap {
 				m.commands = append(m.commands, c)
 			}
-		case coordinator.AskStrategy:
+		case coordinator.AskStrategy, coordinator.AskTerms:
 			m.commands = append(m.commands, c)
 		case coordinator.Answer:
 			if cmd.Code != "" {
@@ -279,10 +287,31 @@ func (m *Model) numShards() (shards int) {
 	return shards
 }
 
+// readTermsFrom must be called before Elect.
+func (m *Model) readTermsFrom(s Strategies) {
+	if reader, is := s.(TermsReader); is {
+		m.terms = reader
+		m.Machine.ReadTerms()
+	}
+}
+
+func (m *Model) readTerms(ask coordinator.AskTerms) {
+	reply, err := m.terms.ReadTerms(ask)
+	if err != nil {
+		m.failToLoad(err)
+		return
+	}
+	m.step(reply)
+}
+
+func (m *Model) failToLoad(err error) {
+	m.Err = cmp.Or[error](m.Err, m.ctx.Err(), &InputError{err.Error(), "check it with drover strategy check"})
+}
+
 func (m *Model) callStrategy(ask coordinator.AskStrategy) {
 	reply, err := m.strategies.Call(ask)
 	if err != nil {
-		m.Err = cmp.Or[error](m.Err, m.ctx.Err(), &InputError{err.Error(), "check it with drover strategy check"})
+		m.failToLoad(err)
 		return
 	}
 	if reply.Failure != nil && m.Failures[ask.Type] == "" {

@@ -113,6 +113,8 @@ func (m *Model) execute(commands []coordinator.Command) {
 	for _, c := range commands {
 		if ask, is := c.(coordinator.AskStrategy); is {
 			m.callStrategy(ask)
+		} else if ask, is := c.(coordinator.AskTerms); is {
+			m.readTerms(ask)
 		}
 		send, _ := c.(coordinator.Send)
 		n := m.ByMember[send.To]

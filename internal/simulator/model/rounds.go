@@ -99,6 +99,7 @@ func RestoreForRounds(
 			m.Stop(n)
 		}
 	}
+	m.readTermsFrom(s)
 	m.Elect()
 	m.flush()
 	m.strategies = s

@@ -1,6 +1,7 @@
 // Package runner keeps the strategies of a node's types compiled and ready, fetches modules that are missing, and
 // makes the calls that the coordinator asks for. It decides nothing: every outcome goes back to the coordinator as an
-// event. It also runs shadows (shadow.go), keeps each strategy's memo (memo.go) and asks for its goal (goal.go).
+// event. It also runs shadows (shadow.go), keeps each strategy's memo (memo.go), and asks for its goal (goal.go) and its
+// terms (terms.go).
 //
 // Goroutines: one for each module that is being prepared, or will be tried again, and each call under way, which
 // goes on with the shadow's and the goal's once the decision is posted; Close waits for them, and for admissions.
@@ -13,6 +14,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/base/digest"
@@ -92,6 +94,7 @@ type loading struct {
 	superseded bool
 	// ignoresCapacity is what the module says of itself.
 	ignoresCapacity bool
+	exports         atomic.Int32 // see terms.go
 }
 
 const (
@@ -436,7 +439,7 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 	d := s.decide(strategy, &a)
 	s.count(&a, d.Calls())
 	out.Homes, out.Plan = d.Homes, d.Plan
-	out.Record = d.InputDigest
+	out.Record, out.Terms = d.InputDigest, s.termsOf(l, strategy, a.Input)
 	out.Failure = failureOf(d.Err)
 	return out, d
 }

@@ -96,7 +96,9 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 		t.warnings[a.Type] = cmp.Or(t.warnings[a.Type], nearLimit(&a, c))
 	}
 	memo.update(a.Op, &d)
-	return coordinator.StrategyAnswered{Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: failureOf(d.Err)}, nil
+	return coordinator.StrategyAnswered{
+		Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: failureOf(d.Err), Terms: s.termsOf(l, strategy, a.Input),
+	}, nil
 }
 
 // formOf returns the form of a strategy that makes a call. The native form of a built-in one is much faster, but has

@@ -235,11 +235,15 @@ func (w *world) start(n *node) *process {
 
 func (p *process) newMachine() *coordinator.Machine {
 	w := p.w
-	return coordinator.New(coordinator.Config{
+	m := coordinator.New(coordinator.Config{
 		Self: p.self, RebalanceInterval: w.interval, MoveCooldown: w.cooldown(), Settle: 500 * time.Millisecond,
 		HandOffTimeout: w.handOffTimeout, MapPart: w.opts.MapPart, Seed: w.opts.Seed<<8 | uint64(p.id),
 		ReplaceAfter: w.replaceAfter(), SplitSettle: w.holdFor, Off: w.opts.Coordinator,
 	})
+	if w.opts.policy {
+		m.ReadTerms()
+	}
+	return m
 }
 
 func (p *process) restoreMachine(index uint64, data []byte) {
@@ -705,6 +709,10 @@ func (p *process) machineCommand(c coordinator.Command) {
 		act.What = "ask"
 		w.observe(act)
 		w.askStrategy(p, c)
+	case coordinator.AskTerms:
+		act.What = "ask"
+		w.observe(act)
+		w.askTerms(p, c)
 	case coordinator.PrepareStrategy:
 		want := p.wanted[c.Type]
 		want.strategy = c.Spec.Digest

@@ -128,6 +128,9 @@ func (w *world) anyType() sharding.TypeName { return w.types[w.rng.IntN(len(w.ty
 // anySpec is a strategy as an operator would set it, in most cases of a module that no node has.
 func (w *world) anySpec() protocol.StrategySpec {
 	policy := append([]string{"broken"}, strategyNames...)[w.rng.IntN(1+len(strategyNames))]
+	if w.opts.policy && w.rng.IntN(3) > 0 {
+		policy = w.anyPolicy()
+	}
 	return w.spec(moduleName(policy, w.rng.IntN(variants)))
 }
 

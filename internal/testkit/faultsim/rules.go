@@ -30,7 +30,7 @@ type worldRules struct {
 
 // labelNode puts a node's tags into its registration.
 func (w *world) labelNode(n *node, info *protocol.NodeInfo) {
-	if w.opts.rules && !n.untagged {
+	if (w.opts.rules || w.opts.policy) && !n.untagged {
 		info.Tags = map[string]string{"region": "eu"}
 	}
 }

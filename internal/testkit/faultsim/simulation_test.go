@@ -93,6 +93,9 @@ func report(o Options, r Result) string {
 	if o.rules {
 		keep = " -sim.rules"
 	}
+	if o.policy {
+		keep = " -sim.policy"
+	}
 	if o.colocated {
 		keep = " -sim.colocated"
 	}
@@ -142,6 +145,9 @@ func TestSeeds(t *testing.T) {
 		}
 		if *simRules {
 			plain = withRules(*simSeed)
+		}
+		if *simPolicy {
+			plain = withPolicy(*simSeed)
 		}
 		if *simColocated {
 			plain = colocated(*simSeed)

@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/pluginapi/policy"
 	"github.com/droverhq/drover/strategies/hash"
 	"github.com/droverhq/drover/strategies/leastshard"
 	"github.com/droverhq/drover/strategies/rendezvous"
@@ -47,7 +48,8 @@ var policies = func() map[[32]byte]pluginapi.Strategy {
 		name   string
 		policy pluginapi.Strategy
 	}{{"hash", hash.Strategy{}}, {"leastshard", leastshard.Strategy{}}, {"rendezvous", rendezvous.Strategy{}},
-		{"restless", restless{}}, {"broken", broken{}}} {
+		{"restless", restless{}}, {"broken", broken{}},
+		{"regional", policy.Strategy[regionalPolicy]{}}, {"strict", policy.Strategy[strictPolicy]{}}} {
 		for v := range variants {
 			out[digestOf(moduleName(p.name, v))] = p.policy
 		}
@@ -98,6 +100,9 @@ func (w *world) callStrategy(p *process, ask coordinator.AskStrategy, ready bool
 	}
 	if err != nil {
 		answer.Failure = &coordinator.StrategyFailure{Verdict: "trap", Detail: err.Error()}
+	}
+	if ready && policyNamed(ask.Spec.Digest) != "" {
+		answer.Terms = w.termsOf(&ask.Spec, ask.Input)
 	}
 	took := 300*time.Microsecond + time.Duration(w.rng.Int64N(int64(10*time.Millisecond)))
 	if w.rng.IntN(12) == 0 {

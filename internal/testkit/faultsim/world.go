@@ -73,6 +73,8 @@ type Options struct {
 	wakeDeparted bool
 	// rules adds placement rules: see rules.go.
 	rules bool
+	// policy adds policies with a Require: see policy.go.
+	policy bool
 	// colocated gives the second type shard keys, and has it follow the first: see colocate.go.
 	colocated bool
 	// proxied makes the first type a proxy: see proxy.go. activates begins under the older version.
@@ -282,6 +284,9 @@ func newWorld(o Options) *world {
 	for i, t := range w.types {
 		t.place = []string{"on_demand", "on_demand", "eager"}[w.rng.IntN(3)]
 		t.strategy = strategyNames[w.rng.IntN(len(strategyNames))]
+		if w.opts.policy && w.rng.IntN(4) > 0 {
+			t.strategy = w.anyPolicy()
+		}
 		for n := range []int{16, 7}[i] {
 			t.entities = append(t.entities, fmt.Sprintf("%s-%d", t.name, n))
 		}
@@ -386,6 +391,9 @@ func (w *world) setUp() {
 	}
 	if w.opts.rules {
 		w.planRules()
+	}
+	if w.opts.policy {
+		w.planPolicies()
 	}
 	if w.opts.colocated {
 		w.planColocation()
@@ -585,6 +593,9 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 			w.observe(fact)
 			if w.opts.rules {
 				w.judgeRules(p.machine.State(), fact)
+			}
+			if w.opts.policy {
+				w.judgePolicies(p.machine.State(), fact)
 			}
 			if w.opts.Copy {
 				w.setsChanged(fact.Changes)

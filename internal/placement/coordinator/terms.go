@@ -1,0 +1,283 @@
+package coordinator
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// The scheduler enforces the Require of a policy (scheduler/require.go). The coordinator gets the terms for it, and
+// covers what the scheduler does not decide:
+//
+//   - It refuses an operator's move or pin to a forbidden node, and holds such a request while that is not known.
+//   - It lifts the pins and aborts the copies that a new policy or new labels forbid.
+//   - It rolls a policy back only to one whose rules imply its own.
+//   - It puts into the log whether the strategy has a Require.
+
+const (
+	// termsRetry is the delay after a call that gave no terms.
+	termsRetry = 250 * time.Millisecond
+	// termsTimeout is how long an operator's request waits for them.
+	termsTimeout = 5 * time.Second
+)
+
+type (
+	// AskTerms asks for the terms of a strategy. The shell answers with TermsAnswered.
+	AskTerms struct {
+		Ask   uint64
+		Type  sharding.TypeName
+		Spec  protocol.StrategySpec
+		Input *pluginapi.Snapshot
+		// Previous, if set, is a strategy whose terms for the same nodes are wanted too.
+		Previous *protocol.StrategySpec
+		// Replicated says that the type may have standbys, so a module without terms is to be tried on every host.
+		Replicated bool
+	}
+	// TermsAnswered ends an AskTerms. Terms that cannot be had are nil.
+	TermsAnswered struct {
+		Ask             uint64
+		Terms, Previous *scheduler.Terms
+	}
+)
+
+func (AskTerms) command()    {}
+func (TermsAnswered) event() {}
+
+// ReadTerms is called before the first Step by a shell that executes AskTerms. Without it, a strategy counts as having
+// no Require until one of its decisions comes with terms.
+func (m *Machine) ReadTerms() { m.schedulers.ReadsTerms = true }
+
+// reading is the leader's work on the terms of one type.
+type reading struct {
+	call    *scheduler.Call  // the AskTerms in progress, or nil
+	retryAt sharding.Instant // of the next one
+	failed  uint64           // the strategy for which retryAt holds
+
+	review    bool // the pins and copies have to be checked
+	proposals int  // entries of this file on their way
+	swaps     int  // entries on their way that may activate another strategy
+	pins      int  // and that change a pin
+
+	wantsRevert bool   // the next call is to compare the previous strategy
+	compared    uint64 // the strategy that has been compared for the present nodes, or 0
+	revertible  bool   // the result
+}
+
+// heldRequest is an operator's request that waits for terms.
+type heldRequest struct {
+	Requested
+	until sharding.Instant
+}
+
+// driveTerms runs before the type's scheduler.
+func (m *Machine) driveTerms(r *run, t *metadata.Type) {
+	w, rules := &r.reading, r.scheduler.Rules()
+	if !m.schedulers.ReadsTerms {
+		return
+	}
+	outdated := rules.Outdated()
+	if outdated {
+		w.compared = 0
+	}
+	if w.call == nil && (outdated || w.wantsRevert) && t.HasStrategy() &&
+		(m.at >= w.retryAt || w.failed != t.StrategySeq()) {
+		m.askTerms(r, t)
+	}
+	if w.proposals > 0 || !t.HasStrategy() {
+		return
+	}
+	status := rules.Status()
+	if status != t.PolicyRequire() && status != protocol.RequireUnknown &&
+		(!outdated || status == protocol.RequirePresent) && m.state.Version() >= protocol.VersionOfSafeDefaults {
+		body := &protocol.StrategyOutcome{Type: t.Name(), Seq: t.StrategySeq(), Require: status}
+		m.proposeForTerms(r, &protocol.Entry{Kind: protocol.KindStrategyOutcome, StrategyOutcome: body})
+	}
+	if w.review && w.pins+w.swaps == 0 {
+		w.review = false
+		m.endForbidden(r, t)
+	}
+}
+
+func (m *Machine) askTerms(r *run, t *metadata.Type) {
+	w, c := &r.reading, r.scheduler.TermsCall()
+	m.asks++
+	c.ID, w.call = m.asks, c
+	ask := AskTerms{Ask: c.ID, Type: t.Name(), Spec: c.Spec, Input: c.Input, Replicated: t.HasReplicas()}
+	if v, _ := m.state.Strategy(t.Name()); w.wantsRevert && v.HasPrevious {
+		ask.Previous = &v.Previous
+	}
+	w.wantsRevert = false
+	m.do(ask)
+}
+
+func (m *Machine) termsAnswered(ev TermsAnswered) {
+	for _, t := range m.state.AllTypes() {
+		r := m.runs[t.Name()]
+		if r == nil || r.reading.call == nil || r.reading.call.ID != ev.Ask {
+			continue
+		}
+		w, c := &r.reading, r.reading.call
+		w.call = nil
+		if ev.Terms == nil || ev.Terms.Status == protocol.RequireUnknown {
+			w.retryAt, w.failed = m.at.Add(max(termsRetry, 50*scheduler.ScanInterval(len(c.Input.Owners)))), c.Seq
+		}
+		r.takeTerms(c, ev.Terms)
+		if ev.Terms != nil && ev.Previous != nil {
+			w.compared, w.revertible = c.Seq, ev.Previous.Implies(ev.Terms, c.Input)
+		}
+	}
+}
+
+func (r *run) takeTerms(c *scheduler.Call, terms *scheduler.Terms) {
+	if terms != nil {
+		r.scheduler.TakeTerms(c, terms)
+		r.reading.review = r.reading.review || len(terms.Require) > 0
+	}
+}
+
+func (m *Machine) proposeForTerms(r *run, e *protocol.Entry) {
+	r.reading.proposals++
+	m.proposeFor(r, e, func(res Result) {
+		r.reading.proposals--
+		r.reading.review = r.reading.review || undecided(res)
+	})
+}
+
+// endForbidden lifts the pins to forbidden nodes, which the log would hold against any other owner, and aborts the
+// copies to such nodes.
+func (m *Machine) endForbidden(r *run, t *metadata.Type) {
+	rules := r.scheduler.Rules()
+	for _, i := range t.Pinned() {
+		pin := t.RequestedPin(i)
+		rule := rules.Broken(i, m.state.MemberAt(t.Newest(pin)))
+		if rule == "" {
+			continue
+		}
+		m.note(Note{
+			Kind: NoteRuleSet, Level: Warn, Type: t.Name(), Shard: sharding.ShardID(i), Node: pin,
+			Text: fmt.Sprintf("the pin of shard %d of %s is lifted: the policy's %s forbids node %s", i, t.Name(), rule,
+				pin),
+		})
+		body := &protocol.PinShard{Type: t.Name(), Shard: sharding.ShardID(i)}
+		m.proposeForTerms(r, &protocol.Entry{Kind: protocol.KindPinShard, PinShard: body})
+	}
+	for _, i := range r.scheduler.Copying() {
+		if t.IsCopying(i) && rules.Broken(i, m.state.MemberAt(t.Target(i))) != "" {
+			body := &protocol.AbortMove{Type: t.Name(), Shard: sharding.ShardID(i), Task: t.Copies(i).Task}
+			m.proposeForTerms(r, &protocol.Entry{Kind: protocol.KindAbortMove, AbortMove: body})
+		}
+	}
+}
+
+// countInFlight returns the counter of reading in which an entry counts until it is decided, or nil.
+func (m *Machine) countInFlight(e *protocol.Entry) *int {
+	var name sharding.TypeName
+	switch o := e.StrategyOutcome; {
+	case e.PinShard != nil:
+		name = e.PinShard.Type
+	case e.SetStrategy != nil:
+		name = e.SetStrategy.Type
+	case e.Promote != nil:
+		name = e.Promote.Type
+	case e.Rollback != nil:
+		name = e.Rollback.Type
+	case o != nil && (o.Failure != "" || o.Finding != nil && o.Finding.Revert):
+		name = o.Type
+	}
+	switch r := m.runs[name]; {
+	case r == nil:
+		return nil
+	case e.PinShard != nil:
+		return &r.reading.pins
+	default:
+		return &r.reading.swaps
+	}
+}
+
+// checkRequire refuses to put a shard on the member in a slot, unless the policy is known to permit that. The log does
+// not tie an operator's decision to a strategy, so nothing is known while another may be activated first.
+func (m *Machine) checkRequire(t *metadata.Type, i, slot uint32) Result {
+	r, who := m.run(t), m.state.MemberAt(slot)
+	switch rules := r.scheduler.Rules(); {
+	case m.cfg.Off.Rules.Operator:
+	case !rules.Knows(i, who) || m.schedulers.ReadsTerms && r.reading.swaps > 0:
+		return refuse(CodeUnavailable, "the leader has not been able to read whether the strategy of %s permits node "+
+			"%s: see drover strategy list, and try again", t.Name(), who.Node)
+	case rules.Broken(i, who) != "":
+		return refuse(CodeRefused, "node %s may not have shard %d of %s, because the policy's %s forbids it: choose "+
+			"another node, or swap the policy", who.Node, i, t.Name(), rules.Broken(i, who))
+	}
+	return Result{}
+}
+
+// awaitsTerms reports whether a request cannot be judged yet.
+func (m *Machine) awaitsTerms(req Request) bool {
+	var q MoveShard
+	switch req := req.(type) {
+	case MoveShard:
+		q = req
+	case PinShard:
+		q = MoveShard{req.Type, req.Shard, req.Node}
+	default:
+		return false
+	}
+	t, _ := findShard(m.state, q.Type, q.Shard)
+	return m.active && t != nil && t.Newest(q.To) != 0 &&
+		m.checkRequire(t, uint32(q.Shard), t.Newest(q.To)).Code == CodeUnavailable
+}
+
+// releaseHeld answers the requests that need not or may not wait any longer.
+func (m *Machine) releaseHeld() {
+	m.held = slices.DeleteFunc(m.held, func(h heldRequest) bool {
+		if m.at < h.until && m.awaitsTerms(h.Request) {
+			return false
+		}
+		m.requested(h.Requested)
+		return true
+	})
+}
+
+// mayRevert reports whether an automatic rollback would keep every rule. For a policy with a Require, it has the
+// terms of the previous strategy read, and reports false until they are there.
+func (m *Machine) mayRevert(r *run, t *metadata.Type) bool {
+	w, status := &r.reading, r.scheduler.Rules().Status()
+	if !status.Possible() || status == protocol.RequireUnknown && !m.schedulers.ReadsTerms || m.cfg.Off.Rules.Rollback {
+		return true
+	}
+	if w.compared != t.StrategySeq() {
+		w.wantsRevert = t.CanRollBack()
+		return false
+	}
+	return w.revertible
+}
+
+// breaksTerms returns an error if a decision gives a shard to a node that the terms of the same call forbid.
+func (ev *StrategyAnswered) breaksTerms(c *scheduler.Call) error {
+	if ev.Terms == nil || len(ev.Terms.Require) == 0 {
+		return nil
+	}
+	moves := ev.Plan.Moves
+	if c.Op == pluginapi.OpAllocate {
+		moves = make([]pluginapi.Move, len(c.Shards))
+		for k, i := range c.Shards {
+			moves[k] = pluginapi.Move{Shard: i, Target: ev.Homes.Nodes[k]}
+		}
+	}
+	for _, mv := range moves {
+		if mv.Target == pluginapi.NoTarget {
+			continue
+		}
+		// A strategy must follow a pin, which the leader is about to lift.
+		if rule := ev.Terms.Broken(mv.Shard, mv.Target); rule != "" && c.Input.PinnedTo(mv.Shard) != mv.Target {
+			return fmt.Errorf("shard %d to %s: its own %s forbids that node", mv.Shard, c.Input.Nodes[mv.Target].Name,
+				rule)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,341 @@
+package coordinator
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/pluginapi/policy"
+	"github.com/droverhq/drover/sharding"
+)
+
+// inEU keeps shards 0 and 1 on nodes whose names begin with e. The strategies "eu" and "europe" are both this.
+type inEU struct{}
+
+func (inEU) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Require: []policy.Rule{{
+		Shards: func(shard uint32) bool { return shard < 2 },
+		Nodes:  func(n *pluginapi.Node) bool { return n.Name[0] == 'e' && len(n.Tags) == 0 },
+	}}}
+}
+
+// modules stands for the runner.
+type modules struct {
+	fails   bool // the policy's decisions
+	ignores bool // the policy decides as if it had no rule
+	noTerms bool // no terms can be had
+	hides   bool // the policy exports no terms
+	reads   int
+}
+
+func (r *rig) readTerms() *modules {
+	r.modules = &modules{}
+	r.m.ReadTerms()
+	return r.modules
+}
+
+func isPolicy(spec protocol.StrategySpec) bool { return spec.Source == "eu" || spec.Source == "europe" }
+
+func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *scheduler.Terms {
+	switch {
+	case s.noTerms:
+		return nil
+	case !isPolicy(spec):
+		return &scheduler.Terms{Status: protocol.RequireAbsent}
+	case s.hides:
+		return &scheduler.Terms{Status: protocol.RequirePresent}
+	}
+	terms, _ := policy.Strategy[inEU]{}.Terms(in)
+	return &scheduler.Terms{Status: protocol.RequirePresent, Require: terms.List[:1]}
+}
+
+func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
+	ev.Ask = ask.Ask
+	strategy := answer(specOf("leastshard"))
+	if isPolicy(ask.Spec) {
+		ev.Terms = s.terms(ask.Spec, ask.Input)
+		if !s.ignores {
+			strategy = policy.Strategy[inEU]{}
+		}
+	}
+	switch {
+	case s.fails && isPolicy(ask.Spec):
+		ev.Failure = &StrategyFailure{Verdict: "trap"}
+	case ask.Op == pluginapi.OpAllocate:
+		ev.Homes, _ = strategy.Allocate(ask.Input, ask.Shards)
+	default:
+		ev.Plan, _ = strategy.Rebalance(ask.Input)
+	}
+	return ev
+}
+
+func (s *modules) answer(r *rig, cmds []Command) []Command {
+	for k := 0; k < len(cmds); k++ {
+		switch c := cmds[k].(type) {
+		case AskStrategy:
+			cmds = append(cmds, r.commit(r.step(s.decide(c)))...)
+		case AskTerms:
+			s.reads++
+			ev := TermsAnswered{Ask: c.Ask, Terms: s.terms(c.Spec, c.Input)}
+			if c.Previous != nil {
+				ev.Previous = s.terms(*c.Previous, c.Input)
+			}
+			cmds = append(cmds, r.commit(r.step(ev))...)
+		}
+	}
+	return cmds
+}
+
+// ruledRig is a worker type of 6 shards that enforces findings, and whose policy has just replaced leastshard.
+type ruledRig struct {
+	*workerRig
+	named map[string]*testWorker
+}
+
+func newRuledRig(t *testing.T, workers ...string) *ruledRig {
+	r := &ruledRig{newWorkerRig(t, 6, nil), map[string]*testWorker{}}
+	r.readTerms()
+	r.m.cfg.MonitorStrategies = true
+	g := r.workerType("t", 6)
+	g.Findings.Enforce = true
+	r.file(g)
+	for _, name := range workers {
+		r.named[name] = r.add(name)
+	}
+	r.run(2 * workerLease)
+	r.swap("eu")
+	r.run(workerLease)
+	return r
+}
+
+func (r *ruledRig) swap(name string) {
+	require.Empty(r, r.ask(SwapStrategy{Type: "t", Spec: specOf(name)}).Err)
+}
+
+func (r *ruledRig) active() string { return r.m.state.Type("t").StrategySpec().Source }
+
+func (r *ruledRig) owner(shard int) string { return string(r.record(shard).Owner.Node) }
+
+// runInEU fails as soon as one of the two shards is elsewhere.
+func (r *ruledRig) runInEU(d time.Duration) {
+	r.Helper()
+	for end := r.at.Add(d); r.at < end; {
+		r.tick()
+		require.NotContains(r, []string{r.owner(0), r.owner(1)}, "us")
+	}
+}
+
+func TestFallbackFollowsRequire(t *testing.T) {
+	for name, fault := range map[string]modules{"a trap": {fails: true}, "a broken rule": {ignores: true}} {
+		t.Run(name, func(t *testing.T) {
+			r := newRuledRig(t, "e1", "us")
+			*r.modules = fault
+			r.named["e1"].silent = true
+			r.runInEU(time.Minute)
+			assert.Equal(t, 4, r.running(), "the other shards do not wait")
+			r.add("e2")
+			r.runInEU(workerLease)
+			assert.Equal(t, 6, r.running())
+			assert.Equal(t, "eu", r.active())
+		})
+	}
+}
+
+func TestShardsWaitWithoutTerms(t *testing.T) {
+	r := newRuledRig(t, "e1", "e2", "us")
+	r.modules.fails, r.modules.noTerms = true, true
+	r.failOver()
+	r.named["e1"].silent, r.named["e2"].silent = true, true
+	r.add("e3")
+	r.runInEU(time.Minute)
+	assert.Empty(t, r.owner(0))
+	assert.Contains(t, r.m.Obstacles("t", 0).Blocked, "has yet to read")
+
+	assert.Empty(t, of[Answer](r.do(Requested{ID: 1, Request: MoveShard{"t", 0, "us"}})), "it is held")
+	r.at = r.at.Add(termsTimeout)
+	assert.Equal(t, CodeUnavailable, of[Answer](r.do(r.ticked()))[0].Code)
+
+	r.modules.noTerms = false
+	r.runInEU(2 * workerLease)
+	assert.Equal(t, "e3", r.owner(0))
+}
+
+func TestLaterLeadersDoNotAskAStrategyWithoutRequire(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	r.swap("leastshard")
+	*r.modules = modules{noTerms: true}
+	r.failOver()
+	r.named["e1"].silent = true
+	r.run(3 * workerLease)
+	assert.Equal(t, 6, r.running())
+	assert.Zero(t, r.modules.reads)
+}
+
+func TestRollbackKeepsRequire(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	r.swap("europe")
+	r.modules.fails = true
+	r.runInEU(time.Minute)
+	assert.Equal(t, "eu", r.active(), "the same rule")
+
+	for _, hides := range []bool{false, true} {
+		r = newRuledRig(t, "e1", "e2") // no node is forbidden yet
+		r.swap("leastshard")
+		r.run(workerLease)
+		r.modules.fails, r.modules.hides = true, hides
+		r.swap("europe")
+		r.run(time.Minute)
+		assert.Equal(t, "europe", r.active())
+		require.Len(t, r.m.Findings("t"), 1)
+		assert.Contains(t, r.m.Findings("t")[0].Detail, "so that its Require holds")
+	}
+}
+
+func TestWaitingForAPermittedWorkerIsNoFinding(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	r.named["e1"].leave()
+	r.runInEU(2 * time.Minute)
+	assert.Empty(t, r.m.Findings("t"))
+	assert.Equal(t, "it waits for a node that the policy's Require 1 permits", r.m.Obstacles("t", 0).Blocked)
+}
+
+func TestFailingShardReturnsToItsOnlyPermittedWorker(t *testing.T) {
+	for _, hides := range []bool{false, true} {
+		r := newRuledRig(t, "e1", "us")
+		r.modules.hides = hides
+		w := r.named["e1"]
+		w.fails, w.nextAt = func(shard uint32) bool { return shard == 0 }, 0
+		if hides { // it fails once, so the worker stays healthy
+			r.until(func() bool { return len(w.call.Failed) > 0 })
+		} else {
+			r.runInEU(3 * time.Minute)
+			assert.Empty(t, r.m.Findings("t"))
+			r.until(func() bool { return r.owner(0) == "" })
+			assert.Contains(t, r.m.Obstacles("t", 0).Blocked, "Require 1")
+		}
+		w.fails = nil
+		r.runInEU(65 * time.Second)
+		assert.Equal(t, 6, r.running())
+	}
+}
+
+func TestPreferDoesNotHidePermittedWorkers(t *testing.T) {
+	r := newRuledRig(t, "e1", "e2", "us")
+	prefer := protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"name=us"}}
+	require.Empty(t, r.ask(SetRule{Body: prefer}).Err)
+	require.Empty(t, r.ask(DrainType{Type: "t", Node: "e1", On: true}).Err)
+	r.runInEU(workerLease)
+	assert.Equal(t, []string{"e2", "e2"}, []string{r.owner(0), r.owner(1)})
+	r.named["e2"].silent = true
+	r.add("e3")
+	r.runInEU(2 * workerLease)
+	assert.Equal(t, 6, r.running())
+}
+
+func TestOperatorCannotBreakRequire(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	for _, q := range []Request{MoveShard{"t", 0, "us"}, PinShard{"t", 1, "us"}} {
+		a := r.ask(q)
+		assert.Equal(t, CodeRefused, a.Code)
+		assert.Contains(t, a.Err, "Require 1")
+	}
+	assert.Empty(t, r.ask(PinShard{"t", 2, "us"}).Err)
+
+	// A request must not follow a swap into the log unchecked.
+	r.swap("leastshard")
+	swap := r.step(Requested{ID: 1, Request: SwapStrategy{Type: "t", Spec: specOf("eu")}})
+	assert.Empty(t, of[Propose](r.step(Requested{ID: 2, Request: PinShard{"t", 0, "us"}})))
+	answers := of[Answer](r.answer(r.commit(swap)))
+	require.Len(t, answers, 2)
+	assert.Equal(t, CodeRefused, answers[1].Code)
+}
+
+func TestPolicyLiftsAForbiddenPin(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	r.swap("leastshard")
+	require.Empty(t, r.ask(PinShard{"t", 0, "us"}).Err)
+	require.Empty(t, r.ask(PinShard{"t", 2, "us"}).Err)
+	r.run(workerLease)
+	r.swap("eu")
+	assert.Contains(t, r.m.Obstacles("t", 0).Violation, "Require 1 forbids")
+	r.run(workerLease)
+	assert.Equal(t, "e1", r.owner(0))
+	assert.Equal(t, []uint32{2}, r.m.state.Type("t").Pinned())
+	x, _ := r.m.state.Explain("t", 0)
+	assert.Equal(t, "the policy's Require 1 forbids node us", x.Reason)
+}
+
+func TestKeptShardDoesNotReturnToOtherTags(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	r.settings.KeepFor = time.Minute.Milliseconds()
+	r.file(r.workerType("t", 6))
+	r.named["e1"].leave()
+	r.until(func() bool { return r.owner(0) == "" && r.owner(1) == "" })
+	r.add("e1").call.Tags = map[string]string{"moved": "yes"}
+	r.runInEU(2 * time.Minute)
+	assert.Equal(t, []string{"", ""}, []string{r.owner(0), r.owner(1)})
+	assert.Equal(t, 4, r.running())
+}
+
+func TestRequireOutranksColocation(t *testing.T) {
+	g := newGroup(t, 0, func(g *group) {
+		g.readTerms()
+		g.follower.Strategy = specOf("eu")
+	}, "us", "ea")
+	require.Empty(t, g.ask(PinShard{"t", 0, "us"}).Err)
+	g.settle()
+	owners := g.m.state.Shards("f")
+	assert.Equal(t, []sharding.NodeID{"ea", "ea", "us"},
+		[]sharding.NodeID{owners[0].Owner.Node, owners[1].Owner.Node, owners[6].Owner.Node})
+}
+
+func TestPolicyWithRequireGetsNoDefaultStandbys(t *testing.T) {
+	for _, hides := range []bool{false, true} {
+		k := newKeepersAt(t, protocol.VersionOfSafeDefaults-1, 6, 0)
+		k.readTerms().hides = hides
+		k.region.Strategy = specOf("eu")
+		nodes := []string{"ea", "eb", "us"}
+		for _, n := range nodes {
+			k.add(n)
+		}
+		k.settle()
+
+		// The nodes register their defaults before the log says anything of the policy.
+		cmds := k.step(Requested{ID: 1, Request: ActivateVersion{Version: protocol.Version}})
+		k.index++
+		late := k.step(Committed{Index: k.index, Term: k.term, Entry: of[Propose](cmds)[0].Entry})
+		k.region.DefaultStandby, k.region.DefaultMinReplicas = true, true
+		for _, n := range nodes {
+			k.add(n)
+		}
+		k.hasReplicas(t, 1, 1)
+		k.answer(k.commit(late))
+		k.hasReplicas(t, 1, 1)
+		assert.Contains(t, k.m.state.Type("t").PolicyWarning(), "gets no standbys")
+		assert.Equal(t, CodeRefused, k.ask(SetMinReplicas{Type: "t", Min: 2}).Code)
+
+		require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("leastshard")}).Err)
+		k.hasReplicas(t, 3, 2)
+		assert.Zero(t, k.m.state.Type("t").UnboundStandbys())
+
+		require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("eu")}).Err)
+		assert.Equal(t, 6, k.m.state.Type("t").UnboundStandbys())
+		assert.Contains(t, k.m.Obstacles("t", 3).Violation, "has standbys")
+	}
+}
+
+func TestPolicyAbortsACopyToAForbiddenNode(t *testing.T) {
+	k := newKeepers(t, 6, 0, "ea")
+	k.readTerms()
+	k.do(Requested{ID: 1, Request: Pause{On: true}})
+	k.add("us")
+	require.Empty(t, k.ask(MoveShard{"t", 0, "us"}).Err)
+	require.Empty(t, k.ask(MoveShard{"t", 2, "us"}).Err)
+	require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("eu")}).Err)
+	assert.Equal(t, []uint32{2}, k.m.runs["t"].scheduler.Copying())
+}

@@ -1,0 +1,364 @@
+package scheduler
+
+import (
+	"cmp"
+	"maps"
+	"math/bits"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// The Require of a policy is code, so the log cannot check it. The leader keeps the policy's rules as they were last
+// evaluated, and proposes an owner only if they permit it (I41). Two places check that: allocator.assign for a shard
+// without an owner, and Scheduler.check for a move.
+//
+// Rules come with each decision of the policy, and on request (Rules.Outdated). They say nothing of a node that has
+// joined or changed its labels since, nor of another strategy or number of shards. So a node is permitted, forbidden or
+// not evaluated. A source chooses among those that are not forbidden, and its choice waits until it is permitted.
+
+// Terms is what the leader needs of a strategy's terms, for the nodes of one input.
+type Terms struct {
+	Status protocol.RequireStatus
+	// Require is empty for a module that exports no terms, whatever its Status.
+	Require []pluginapi.Term
+}
+
+// ruleSet has a bit for each rule, of which there are at most pluginapi.MaxTerms.
+type ruleSet uint64
+
+func (t *Terms) selecting(shard uint32) (set ruleSet) {
+	for k := range t.Require {
+		if t.Require[k].Selects(shard) {
+			set |= 1 << k
+		}
+	}
+	return set
+}
+
+func (t *Terms) failedBy(node int) (set ruleSet) {
+	for k := range t.Require {
+		if t.Require[k].Nodes[node] == 0 {
+			set |= 1 << k
+		}
+	}
+	return set
+}
+
+// Broken names a rule that forbids a shard on a node of the input, or returns "".
+func (t *Terms) Broken(shard uint32, node int) string {
+	if set := t.selecting(shard) & t.failedBy(node); set != 0 {
+		return t.describe(set & -set)
+	}
+	return ""
+}
+
+// describe names rules by their names, or else by their numbers, from 1.
+func (t *Terms) describe(set ruleSet) string {
+	var names []string
+	for ; set != 0; set &= set - 1 {
+		k := bits.TrailingZeros64(uint64(set))
+		if name := t.Require[k].Name; name != "" {
+			names = append(names, strconv.Quote(name))
+		} else {
+			names = append(names, strconv.Itoa(k+1))
+		}
+	}
+	return "Require " + strings.Join(names, " and ")
+}
+
+// Implies reports whether these terms forbid all that others for the same input do. Each shard of a rule must also have
+// a rule here, because one that every node meets at present matters as soon as another joins.
+func (t *Terms) Implies(other *Terms, in *pluginapi.Snapshot) bool {
+	if len(other.Require) == 0 {
+		return !other.Status.Possible()
+	}
+	checked := map[[2]ruleSet]bool{}
+	for i := range uint32(len(in.Owners)) {
+		own, others := t.selecting(i), other.selecting(i)
+		if others == 0 || checked[[2]ruleSet{own, others}] {
+			continue
+		}
+		checked[[2]ruleSet{own, others}] = true
+		if own == 0 {
+			return false
+		}
+		for n := range in.Nodes {
+			if other.failedBy(n)&others != 0 && t.failedBy(n)&own == 0 {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// Rules is what the leader knows of the Require of a type's active strategy.
+type Rules struct {
+	view *View
+
+	seq    uint64 // of the strategy that the next fields describe
+	call   uint64 // the ID of the call that brought them; 0: there was none
+	terms  Terms
+	shards uint32
+	nodes  map[sharding.Member]*evaluatedNode // nil if the terms hold for any node
+
+	dirty    bool // the members have changed since Outdated compared them
+	deferred bool // a move has had to wait for an evaluation
+	turn     int  // see Scheduler.widen
+}
+
+type evaluatedNode struct {
+	fails  ruleSet
+	labels *pluginapi.Node
+	reg    *metadata.Registration // the last one that was found to have those labels
+}
+
+// Status returns whether the active strategy has a Require, as far as this leader knows.
+func (r *Rules) Status() protocol.RequireStatus {
+	if r.isRead() {
+		return r.terms.Status
+	}
+	return r.view.PolicyRequire()
+}
+
+func (r *Rules) isRead() bool { return r.call != 0 && r.seq == r.view.StrategySeq() }
+
+// hasAny reports whether there are rules to follow. The other methods return early if not.
+func (r *Rules) hasAny() bool {
+	return len(r.terms.Require) > 0 && r.isRead() && r.shards == r.view.NumShards()
+}
+
+// permitsAll reports whether the strategy is known to export no Require.
+func (r *Rules) permitsAll() bool {
+	if r.isRead() {
+		return len(r.terms.Require) == 0
+	}
+	return !r.view.config.ReadsTerms || r.view.config.OffRules.Unread || !r.view.PolicyRequire().Possible()
+}
+
+// evaluated returns nil unless the terms were evaluated for a member's present labels.
+func (r *Rules) evaluated(who sharding.Member) *evaluatedNode {
+	n := r.nodes[who]
+	_, reg := r.view.Cluster().Registered(who)
+	if n == nil || reg == nil {
+		return nil
+	}
+	if n.reg != reg && !hasLabels(&reg.Info, n.labels) {
+		return nil
+	}
+	n.reg = reg
+	return n
+}
+
+func hasLabels(info *protocol.NodeInfo, n *pluginapi.Node) bool {
+	tags := make(map[string]string, len(n.Tags))
+	for _, tag := range n.Tags {
+		tags[tag.Key] = tag.Value
+	}
+	return info.Zone == n.Zone && slices.Equal(info.Roles, n.Roles) && maps.Equal(info.Tags, tags) &&
+		(info.Capacity == n.Weight || info.Capacity == 0)
+}
+
+// broken returns the rules that are known to forbid a shard on a member.
+func (r *Rules) broken(i uint32, who sharding.Member) ruleSet {
+	if !r.hasAny() {
+		return 0
+	}
+	if n := r.evaluated(who); n != nil {
+		return n.fails & r.terms.selecting(i)
+	}
+	return 0
+}
+
+func (r *Rules) forbids(i uint32, who sharding.Member) bool { return r.broken(i, who) != 0 }
+
+// Broken names the rules that are known to forbid a shard on a member, or returns "".
+func (r *Rules) Broken(i uint32, who sharding.Member) string {
+	if set := r.broken(i, who); set != 0 {
+		return r.terms.describe(set)
+	}
+	return ""
+}
+
+// of names the rules that apply to a shard, or returns "".
+func (r *Rules) of(i uint32) string {
+	if !r.hasAny() || r.terms.selecting(i) == 0 {
+		return ""
+	}
+	return r.terms.describe(r.terms.selecting(i))
+}
+
+// Knows reports whether it is known if a shard is permitted on a member.
+func (r *Rules) Knows(i uint32, who sharding.Member) bool {
+	return r.permitsAll() || r.hasAny() && (r.terms.selecting(i) == 0 || r.evaluated(who) != nil)
+}
+
+const reasonUnread = "the leader has yet to read from the strategy's module whether it permits the node"
+
+// refusal returns why a shard may not be given to a member now, or "".
+func (r *Rules) refusal(i uint32, who sharding.Member) string {
+	switch {
+	case !r.Knows(i, who):
+		r.deferred, r.dirty = true, true
+		return reasonUnread
+	case r.forbids(i, who):
+		return "the policy's " + r.Broken(i, who) + " forbids that node"
+	}
+	return ""
+}
+
+// Outdated reports whether the terms have to be read, or read again.
+func (r *Rules) Outdated() bool {
+	v := r.view
+	switch {
+	case !v.hasModule():
+		return false
+	case !r.isRead():
+		return v.PolicyRequire() != protocol.RequireAbsent
+	case r.terms.Status == protocol.RequireUnknown, r.nodes != nil && r.shards != v.NumShards():
+		return true
+	case r.nodes == nil:
+		return false
+	}
+	r.dirty = r.dirty && slices.ContainsFunc(v.Slots(), func(slot uint32) bool {
+		who := v.Node(slot).Member
+		return v.Newest(who.Node) == slot && r.evaluated(who) == nil
+	})
+	return r.dirty
+}
+
+// Strands reports whether the rules forbid a shard on every candidate of a call.
+func (r *Rules) Strands(c *Call, i uint32) bool {
+	return r.hasAny() && !slices.ContainsFunc(c.Input.Candidates, func(n int) bool {
+		return !r.forbids(i, c.members[n])
+	})
+}
+
+// permitted returns those of some members on which a shard is not forbidden.
+func (r *Rules) permitted(i uint32, members []sharding.Member) []sharding.Member {
+	return slices.DeleteFunc(slices.Clone(members), func(who sharding.Member) bool { return r.forbids(i, who) })
+}
+
+// waitsFor says for which rules a shard waits if none of some members can take it, or else returns "".
+func (r *Rules) waitsFor(i uint32, members []sharding.Member) string {
+	if !r.hasAny() || r.terms.selecting(i) == 0 || slices.ContainsFunc(r.permitted(i, members), r.view.hasCapacity) {
+		return ""
+	}
+	var set ruleSet
+	for _, who := range members {
+		set |= r.broken(i, who)
+	}
+	if set == 0 {
+		set = r.terms.selecting(i)
+	}
+	return "it waits for a node that the policy's " + r.terms.describe(set) + " permits"
+}
+
+// Rules returns what is known of the strategy's Require.
+func (s *Scheduler) Rules() *Rules { return s.rules }
+
+// TermsCall returns a call that has only an input, for which the terms are to be evaluated.
+func (s *Scheduler) TermsCall() *Call { return s.newCall(pluginapi.OpRebalance, Rebalance) }
+
+// TakeTerms takes the terms for the input of a call, unless that is outdated.
+func (s *Scheduler) TakeTerms(c *Call, terms *Terms) {
+	r := s.rules
+	if c.Seq != s.view.StrategySeq() || c.ID < r.call {
+		return
+	}
+	r.seq, r.call, r.terms, r.shards, r.nodes, r.dirty = c.Seq, c.ID, *terms, uint32(len(c.Input.Owners)), nil, true
+	if len(terms.Require) > 0 || terms.Status == protocol.RequireNotFound && s.view.HasReplicas() {
+		r.nodes = make(map[sharding.Member]*evaluatedNode, len(c.members))
+		for n, who := range c.members {
+			r.nodes[who] = &evaluatedNode{fails: terms.failedBy(n), labels: &c.Input.Nodes[n]}
+		}
+	}
+	if r.deferred {
+		r.deferred = false
+		s.Rescan()
+		s.allocator.retryNow()
+		s.rebalancer.due = cmp.Or(s.rebalancer.due, protocol.CauseInterval)
+	}
+}
+
+// widen returns a call in the place of an allocation that offers some of its shards only forbidden nodes, because the
+// permitted ones are less preferred, less healthy or have failed.
+//
+// A call has one list of candidates. So it keeps either the other shards, or those that have the same rules, and the
+// sources ask again for the rest. The groups take turns, so that one which the strategy declines holds up no other.
+func (s *Scheduler) widen(c *Call) *Call {
+	r := s.rules
+	if !r.hasAny() || c.cause == Reallocation || c.cause == PreferredNode {
+		return c
+	}
+	type group struct {
+		shards     []uint32
+		candidates []sharding.Member // nil: those of c
+	}
+	groups, byRules := []group{{}}, map[ruleSet]int{}
+	for _, i := range c.Shards {
+		set := r.terms.selecting(i)
+		k, known := byRules[set]
+		if !known && r.Strands(c, i) {
+			if candidates := s.permittedCandidates(c.cause, i); len(candidates) > 0 {
+				k, groups = len(groups), append(groups, group{candidates: candidates})
+			}
+		}
+		byRules[set], groups[k].shards = k, append(groups[k].shards, i)
+	}
+	if len(groups) == 1 {
+		return c
+	}
+	if groups[0].shards == nil {
+		groups = groups[1:]
+	}
+	r.turn++
+	g := groups[r.turn%len(groups)]
+	if g.candidates == nil {
+		g.candidates = s.hosts.findCandidates(s.view.Living())
+	}
+	return s.allocationCall(c.cause, g.shards, g.candidates)
+}
+
+// permittedCandidates returns the candidates that are not forbidden for a shard. For one without an owner they are the
+// healthiest of the permitted nodes, since any owner is better than none.
+func (s *Scheduler) permittedCandidates(cause Cause, i uint32) []sharding.Member {
+	nodes := s.hosts.candidates
+	if cause == Allocation {
+		nodes = s.view.Living()
+	}
+	full := func(who sharding.Member) bool { return !s.view.hasCapacity(who) }
+	return s.hosts.findCandidates(slices.DeleteFunc(s.rules.permitted(i, nodes), full))
+}
+
+// fallback is Fallback among the candidates that the rules do not forbid.
+func (r *Rules) fallback(c *Call) pluginapi.Homes {
+	if !r.hasAny() {
+		return Fallback(c.Input, c.Shards)
+	}
+	byRules := map[ruleSet][]int{} // positions in c.Shards
+	for k, i := range c.Shards {
+		set := r.terms.selecting(i)
+		byRules[set] = append(byRules[set], k)
+	}
+	homes := pluginapi.Homes{Nodes: make([]int, len(c.Shards))}
+	for _, positions := range byRules { // unordered: each has shards of its own
+		in, shards := *c.Input, make([]uint32, len(positions))
+		for j, k := range positions {
+			shards[j] = c.Shards[k]
+		}
+		in.Candidates = slices.DeleteFunc(slices.Clone(in.Candidates), func(n int) bool {
+			return r.forbids(shards[0], c.members[n])
+		})
+		chosen := Fallback(&in, shards)
+		for j, k := range positions {
+			homes.Nodes[k] = chosen.Nodes[j]
+		}
+	}
+	return homes
+}

@@ -1,0 +1,160 @@
+package runner
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// Which terms a policy has depends only on its configuration. So a module is asked once whether it has a Require, and
+// only one that has is asked for its terms again, with each decision.
+
+// The values of loading.exports.
+const (
+	exportsUnknown int32 = iota
+	exportsNoTerms
+	exportsNoRequire
+	exportsRequire
+)
+
+// AskTerms reads terms in the background, and posts TermsAnswered. After Close it does nothing.
+func (s *Strategist) AskTerms(a coordinator.AskTerms) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return
+	}
+	read := func(spec protocol.StrategySpec) *scheduler.Terms {
+		if s.allowed(a.Type, spec.Digest) != nil {
+			return nil
+		}
+		s.mu.Lock()
+		l := s.start(spec)
+		s.mu.Unlock()
+		defer s.release(l)
+		strategy, err := s.wait(l, spec)
+		if err != nil {
+			return nil
+		}
+		return s.readTerms(l, strategy, &a)
+	}
+	s.wg.Go(func() { s.cfg.Post(answerTerms(&a, read)) })
+}
+
+// ReadTerms is AskTerms for a simulated coordinator. The error says that the strategy cannot be loaded.
+func (t *Trial) ReadTerms(a coordinator.AskTerms) (coordinator.TermsAnswered, error) {
+	_, err := t.loaded(&coordinator.AskStrategy{Type: a.Type, Spec: a.Spec})
+	if err != nil {
+		return coordinator.TermsAnswered{}, err
+	}
+	return answerTerms(&a, func(spec protocol.StrategySpec) *scheduler.Terms {
+		l, err := t.loaded(&coordinator.AskStrategy{Type: a.Type, Spec: spec})
+		if err != nil {
+			return nil
+		}
+		return t.private.readTerms(l, l.strategy, &a)
+	}), nil
+}
+
+func answerTerms(a *coordinator.AskTerms, read func(protocol.StrategySpec) *scheduler.Terms) coordinator.TermsAnswered {
+	of := func(spec protocol.StrategySpec) *scheduler.Terms {
+		if _, _, is := builtin(spec.Digest); is || spec.Digest == [32]byte{} {
+			return &scheduler.Terms{Status: protocol.RequireAbsent}
+		}
+		return read(spec)
+	}
+	out := coordinator.TermsAnswered{Ask: a.Ask, Terms: of(a.Spec)}
+	if a.Previous != nil {
+		out.Previous = of(*a.Previous)
+	}
+	return out
+}
+
+// readTerms returns nil if the terms cannot be had.
+func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinator.AskTerms) *scheduler.Terms {
+	in := a.Input
+	if l.exports.Load() == exportsUnknown { // without nodes, this works even if the real input is too much for it
+		s.evaluate(l, strategy, &pluginapi.Snapshot{Type: in.Type, Owners: []uint32{pluginapi.NoOwner}})
+	}
+	if e := l.exports.Load(); e == exportsUnknown || e == exportsRequire {
+		if terms := s.evaluate(l, strategy, in); terms != nil {
+			return terms
+		}
+	}
+	switch l.exports.Load() {
+	case exportsNoRequire:
+		return &scheduler.Terms{Status: protocol.RequireAbsent}
+	case exportsNoTerms:
+		return &scheduler.Terms{Status: s.probeGoal(strategy, in, a.Replicated)}
+	}
+	return nil
+}
+
+// evaluate calls a module for its terms, and notes what it exports. It returns nil unless that is a Require.
+func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+	terms, err := strategy.Terms(s.ctx, in)
+	if err != nil {
+		return nil
+	}
+	if terms == nil {
+		l.exports.Store(exportsNoTerms)
+		return nil
+	}
+	rules := slices.DeleteFunc(terms.List, func(t pluginapi.Term) bool { return t.Kind != pluginapi.TermRequire })
+	if len(rules) == 0 {
+		l.exports.Store(exportsNoRequire)
+		return nil
+	}
+	l.exports.Store(exportsRequire)
+	return &scheduler.Terms{Status: protocol.RequirePresent, Require: rules}
+}
+
+// termsOf returns the terms that go with a decision, or nil.
+func (s *Strategist) termsOf(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+	if e := l.exports.Load(); e == exportsNoTerms || e == exportsNoRequire {
+		return nil
+	}
+	return s.evaluate(l, strategy, in)
+}
+
+const (
+	// unmetRequire begins the text by which the goal of a policy of v0.9.0 reports a broken Require.
+	unmetRequire = "shards on nodes that Require forbids"
+	// goalShards is how many shards that goal examines.
+	goalShards = 16_384
+)
+
+// probeGoal finds the Require of a module without terms. Its goal shows one only once it is broken, so it is shown
+// replicas of all shards on a node without labels and, if the type is replicated, on each host in turn.
+func (s *Strategist) probeGoal(strategy *host.Strategy, in *pluginapi.Snapshot, replicated bool) protocol.RequireStatus {
+	nodes := []pluginapi.Node{{Name: "-", State: pluginapi.StateUp, Weight: 100}}
+	if replicated {
+		nodes = append(nodes, in.Nodes...)
+	}
+	for group := range slices.Chunk(nodes, 1+protocol.MaxStandbys) {
+		trial := pluginapi.Snapshot{Type: in.Type, Nodes: slices.Clone(group)}
+		slices.SortFunc(trial.Nodes, func(a, b pluginapi.Node) int { return strings.Compare(a.Name, b.Name) })
+		for n, column := range []*[]uint32{&trial.Owners, &trial.Standby, &trial.Standby2}[:len(group)] {
+			*column = slices.Repeat([]uint32{uint32(n)}, min(len(in.Owners), goalShards))
+			trial.Candidates = append(trial.Candidates, n)
+		}
+		goal, err := strategy.Goal(s.ctx, &trial)
+		_, atFault := errors.AsType[*host.CallError](err)
+		switch {
+		case errors.Is(err, host.ErrBudget), err != nil && !atFault:
+			return protocol.RequireUnknown
+		case err != nil: // another call would end the same way
+		case goal == nil:
+			return protocol.RequireAbsent
+		case slices.ContainsFunc(goal.Unmet, func(text string) bool { return strings.HasPrefix(text, unmetRequire) }):
+			return protocol.RequirePresent
+		}
+	}
+	return protocol.RequireNotFound
+}

@@ -1,0 +1,60 @@
+package faultsim
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/droverhq/drover/internal/placement/scheduler"
+)
+
+var simPolicy = flag.Bool("sim.policy", false, "with sim.seed: with policies that have a Require")
+
+// withPolicy runs types in memory or a database in half of the seeds, and else embedded storage, partly with standbys.
+func withPolicy(seed uint64) Options {
+	return Options{Seed: seed, policy: true, Copy: seed%4 == 2, health: seed%4 == 3}
+}
+
+// TestPolicies swaps, fails and rolls back policies under all faults (I41).
+func TestPolicies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
+	parallel(*simSeeds, func(i int) bool {
+		o := withPolicy(*simFrom + uint64(i))
+		if r := Run(o); r.Violation != nil && !t.Failed() {
+			t.Error(report(o, r))
+		} else if r.Violation != nil {
+			t.Errorf("seed %d: %v", r.Seed, r.Violation)
+		}
+		return true
+	})
+}
+
+// TestPolicyMutations takes out each check of a policy's Require, and I41 must notice.
+func TestPolicyMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
+	for name, m := range map[string]struct {
+		off  scheduler.Mutations
+		from uint64 // a seed that has noticed it, which saves the search
+	}{
+		"unread terms": {scheduler.Mutations{Unread: true}, 1},
+		"move":         {scheduler.Mutations{PolicyMove: true}, 1},
+		"allocation":   {scheduler.Mutations{PolicyHome: true}, 1},
+		"operator":     {scheduler.Mutations{Operator: true}, 1},
+		"rollback":     {scheduler.Mutations{Rollback: true}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := m.from; seed < m.from+300; seed++ {
+				o := withPolicy(seed)
+				o.Coordinator.Rules = m.off
+				if v := Run(o).Violation; v != nil && v.Invariant == "I41" && Run(withPolicy(seed)).Violation == nil {
+					t.Logf("seed %d: %v", seed, v)
+					return
+				}
+			}
+			t.Fatal("no seed notices it")
+		})
+	}
+}
