@@ -1,7 +1,7 @@
 // Package runner keeps the strategies of a node's types compiled and ready, fetches modules that are missing, and
 // makes the calls that the coordinator asks for. It decides nothing: every outcome goes back to the coordinator as an
-// event. It also runs shadows (shadow.go), keeps each strategy's memo (memo.go), and asks for its goal (goal.go) and its
-// terms (terms.go).
+// event. It also runs shadows (shadow.go), keeps each strategy's memo (memo.go), and asks for its goal (goal.go) and
+// its terms (terms.go).
 //
 // Goroutines: one for each module that is being prepared, or will be tried again, and each call under way, which
 // goes on with the shadow's and the goal's once the decision is posted; Close waits for them, and for admissions.

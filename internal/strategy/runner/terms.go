@@ -132,7 +132,9 @@ const (
 
 // probeGoal finds the Require of a module without terms. Its goal shows one only once it is broken, so it is shown
 // replicas of all shards on a node without labels and, if the type is replicated, on each host in turn.
-func (s *Strategist) probeGoal(strategy *host.Strategy, in *pluginapi.Snapshot, replicated bool) protocol.RequireStatus {
+func (s *Strategist) probeGoal(
+	strategy *host.Strategy, in *pluginapi.Snapshot, replicated bool,
+) protocol.RequireStatus {
 	nodes := []pluginapi.Node{{Name: "-", State: pluginapi.StateUp, Weight: 100}}
 	if replicated {
 		nodes = append(nodes, in.Nodes...)

@@ -8,7 +8,6 @@ import (
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/policy"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -27,38 +26,18 @@ var requirements = map[string]requirement{
 	},
 }
 
-type regionalPolicy struct{}
-
-func (regionalPolicy) Policy(*policy.Config) policy.Policy {
-	return policy.Policy{Require: []policy.Rule{{
-		Shards: func(shard uint32) bool { return shard%3 != 2 },
-		Nodes: func(n *pluginapi.Node) bool {
-			region, _ := n.Tag("region")
-			return region == "eu"
-		},
-	}}}
-}
-
-type strictPolicy struct{}
-
-func (strictPolicy) Policy(c *policy.Config) policy.Policy {
-	p := regionalPolicy{}.Policy(c)
-	p.Require = append(p.Require, policy.Rule{
-		Shards: func(shard uint32) bool { return shard%2 == 0 },
-		Nodes:  func(n *pluginapi.Node) bool { return n.Name != "n1" },
-	})
-	return p
-}
-
 // policyNamed returns the name of the policy in a module, or "".
-func policyNamed(digest [32]byte) string {
-	switch policies[digest].(type) {
-	case policy.Strategy[regionalPolicy]:
-		return "regional"
-	case policy.Strategy[strictPolicy]:
-		return "strict"
+func policyNamed(digest [32]byte) string { return policyNames[digest] }
+
+// policyNames is filled by addPolicy.
+var policyNames = map[[32]byte]string{}
+
+// addPolicy makes the modules of a policy. The tests call it, because the core does not import the search.
+func addPolicy(name string, strategy pluginapi.Strategy) {
+	for v := range variants {
+		digest := digestOf(moduleName(name, v))
+		policies[digest], policyNames[digest] = strategy, name
 	}
-	return ""
 }
 
 func (w *world) anyPolicy() string { return []string{"regional", "strict"}[w.rng.IntN(2)] }

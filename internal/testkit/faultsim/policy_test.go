@@ -5,9 +5,39 @@ import (
 	"testing"
 
 	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/pluginapi/policy"
 )
 
 var simPolicy = flag.Bool("sim.policy", false, "with sim.seed: with policies that have a Require")
+
+type regionalPolicy struct{}
+
+func (regionalPolicy) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Require: []policy.Rule{{
+		Shards: func(shard uint32) bool { return shard%3 != 2 },
+		Nodes: func(n *pluginapi.Node) bool {
+			region, _ := n.Tag("region")
+			return region == "eu"
+		},
+	}}}
+}
+
+type strictPolicy struct{}
+
+func (strictPolicy) Policy(c *policy.Config) policy.Policy {
+	p := regionalPolicy{}.Policy(c)
+	p.Require = append(p.Require, policy.Rule{
+		Shards: func(shard uint32) bool { return shard%2 == 0 },
+		Nodes:  func(n *pluginapi.Node) bool { return n.Name != "n1" },
+	})
+	return p
+}
+
+func init() {
+	addPolicy("regional", policy.Strategy[regionalPolicy]{})
+	addPolicy("strict", policy.Strategy[strictPolicy]{})
+}
 
 // withPolicy runs types in memory or a database in half of the seeds, and else embedded storage, partly with standbys.
 func withPolicy(seed uint64) Options {
@@ -39,11 +69,11 @@ func TestPolicyMutations(t *testing.T) {
 		off  scheduler.Mutations
 		from uint64 // a seed that has noticed it, which saves the search
 	}{
-		"unread terms": {scheduler.Mutations{Unread: true}, 1},
-		"move":         {scheduler.Mutations{PolicyMove: true}, 1},
-		"allocation":   {scheduler.Mutations{PolicyHome: true}, 1},
+		"unread terms": {scheduler.Mutations{Unread: true}, 3},
+		"move":         {scheduler.Mutations{PolicyMove: true}, 3},
+		"allocation":   {scheduler.Mutations{PolicyHome: true}, 116},
 		"operator":     {scheduler.Mutations{Operator: true}, 1},
-		"rollback":     {scheduler.Mutations{Rollback: true}, 1},
+		"rollback":     {scheduler.Mutations{Rollback: true}, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := m.from; seed < m.from+300; seed++ {

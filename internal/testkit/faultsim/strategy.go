@@ -12,7 +12,6 @@ import (
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
-	"github.com/droverhq/drover/pluginapi/policy"
 	"github.com/droverhq/drover/strategies/hash"
 	"github.com/droverhq/drover/strategies/leastshard"
 	"github.com/droverhq/drover/strategies/rendezvous"
@@ -48,8 +47,7 @@ var policies = func() map[[32]byte]pluginapi.Strategy {
 		name   string
 		policy pluginapi.Strategy
 	}{{"hash", hash.Strategy{}}, {"leastshard", leastshard.Strategy{}}, {"rendezvous", rendezvous.Strategy{}},
-		{"restless", restless{}}, {"broken", broken{}},
-		{"regional", policy.Strategy[regionalPolicy]{}}, {"strict", policy.Strategy[strictPolicy]{}}} {
+		{"restless", restless{}}, {"broken", broken{}}} {
 		for v := range variants {
 			out[digestOf(moduleName(p.name, v))] = p.policy
 		}
