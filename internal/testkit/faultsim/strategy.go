@@ -99,6 +99,9 @@ func (w *world) callStrategy(p *process, ask coordinator.AskStrategy, ready bool
 	if err != nil {
 		answer.Failure = &coordinator.StrategyFailure{Verdict: "trap", Detail: err.Error()}
 	}
+	if ready && policyNamed(ask.Spec.Digest) != "" {
+		answer.Terms = w.termsOf(&ask.Spec, ask.Input)
+	}
 	took := 300*time.Microsecond + time.Duration(w.rng.Int64N(int64(10*time.Millisecond)))
 	if w.rng.IntN(12) == 0 {
 		took += time.Duration(w.rng.Int64N(int64(400 * time.Millisecond)))

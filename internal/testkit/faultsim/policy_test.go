@@ -1,0 +1,90 @@
+package faultsim
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/pluginapi/policy"
+)
+
+var simPolicy = flag.Bool("sim.policy", false, "with sim.seed: with policies that have a Require")
+
+type regionalPolicy struct{}
+
+func (regionalPolicy) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Require: []policy.Rule{{
+		Shards: func(shard uint32) bool { return shard%3 != 2 },
+		Nodes: func(n *pluginapi.Node) bool {
+			region, _ := n.Tag("region")
+			return region == "eu"
+		},
+	}}}
+}
+
+type strictPolicy struct{}
+
+func (strictPolicy) Policy(c *policy.Config) policy.Policy {
+	p := regionalPolicy{}.Policy(c)
+	p.Require = append(p.Require, policy.Rule{
+		Shards: func(shard uint32) bool { return shard%2 == 0 },
+		Nodes:  func(n *pluginapi.Node) bool { return n.Name != "n1" },
+	})
+	return p
+}
+
+func init() {
+	addPolicy("regional", policy.Strategy[regionalPolicy]{})
+	addPolicy("strict", policy.Strategy[strictPolicy]{})
+}
+
+// withPolicy runs types in memory or a database in half of the seeds, and else embedded storage, partly with standbys.
+func withPolicy(seed uint64) Options {
+	return Options{Seed: seed, policy: true, Copy: seed%4 == 2, health: seed%4 == 3}
+}
+
+// TestPolicies swaps, fails and rolls back policies under all faults (I41).
+func TestPolicies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
+	parallel(*simSeeds, func(i int) bool {
+		o := withPolicy(*simFrom + uint64(i))
+		if r := Run(o); r.Violation != nil && !t.Failed() {
+			t.Error(report(o, r))
+		} else if r.Violation != nil {
+			t.Errorf("seed %d: %v", r.Seed, r.Violation)
+		}
+		return true
+	})
+}
+
+// TestPolicyMutations takes out each check of a policy's Require, and I41 must notice.
+func TestPolicyMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
+	for name, m := range map[string]struct {
+		off  scheduler.Mutations
+		from uint64 // a seed that has noticed it, which saves the search
+	}{
+		"unread terms": {scheduler.Mutations{Unread: true}, 3},
+		"move":         {scheduler.Mutations{PolicyMove: true}, 3},
+		"allocation":   {scheduler.Mutations{PolicyHome: true}, 116},
+		"operator":     {scheduler.Mutations{Operator: true}, 1},
+		"rollback":     {scheduler.Mutations{Rollback: true}, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := m.from; seed < m.from+300; seed++ {
+				o := withPolicy(seed)
+				o.Coordinator.Rules = m.off
+				if v := Run(o).Violation; v != nil && v.Invariant == "I41" && Run(withPolicy(seed)).Violation == nil {
+					t.Logf("seed %d: %v", seed, v)
+					return
+				}
+			}
+			t.Fatal("no seed notices it")
+		})
+	}
+}
