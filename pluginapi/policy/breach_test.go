@@ -115,7 +115,9 @@ func TestRequireHoldsDespiteUnknownFigures(t *testing.T) {
 
 func TestGoalNamesTrafficThatIsNoLoad(t *testing.T) {
 	assert.Equal(t, []string{Traffic}, goalOf(Policy{Limit: []Limit{{Of: Traffic, Most: Each(1)}}}, even(2, 2)).Metrics)
-	p := Policy{Balance: []Load{{Of: Traffic}}, Prefer: []Rule{{func(uint32) bool { return true }, nowhere}}}
+	p := Policy{Balance: []Load{{Of: Traffic}}, Prefer: []Rule{
+		{Shards: func(uint32) bool { return true }, Nodes: nowhere},
+	}}
 	assert.Equal(t, []string{Traffic}, goalOf(p, even(2, detailed+1)).Metrics)
 }
 
@@ -148,8 +150,8 @@ func TestGoalCountsShardsOnForbiddenNodes(t *testing.T) {
 	s.Owners[2] = 0
 	assert.Empty(t, goalOf(p, s).Unmet)
 	s.Standby, s.Standby2 = []uint32{2, 0, 1, 2}, []uint32{3, 2, none, none}
-	assert.Equal(t, []string{"shards on nodes that Require forbids: 0 run there, 2 have a standby there. " +
-		"Only the type's own require binds standbys and failovers"}, goalOf(p, s).Unmet)
+	assert.Equal(t, []string{"shards on nodes that Require forbids: 0 run there, 2 have a standby there"},
+		goalOf(p, s).Unmet)
 	s.Owners[0], s.Standby, s.Standby2 = 2, nil, nil
 	require.Len(t, goalOf(p, s).Unmet, 1)
 	assert.Contains(t, goalOf(p, s).Unmet[0], "1 run there, 0 have")

@@ -100,15 +100,17 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 			continue
 		}
 		steps -= len(t.s.Candidates)
-		if t.canMend(shard, breach) {
-			g.Misplaced(t.p, shard, explain(breach))
+		kept, mends := t.canMend(shard, breach)
+		if mends {
+			g.Misplaced(t.p, shard, t.explain(shard, breach, kept))
 		}
 	}
 }
 
-func (t *state) canMend(shard, breach uint32) bool {
+// canMend reports whether some node would lessen a shard's breach, and returns the rules that it would break there.
+func (t *state) canMend(shard, breach uint32) (kept uint32, mends bool) {
 	if breach == required {
-		return t.isPlaceable(t.rulesOf(shard))
+		return 0, t.isPlaceable(t.rulesOf(shard))
 	}
 	worst, peers, below := t.ceiling(breach, int(t.at[shard]))
 	for _, n := range t.s.Candidates {
@@ -122,10 +124,10 @@ func (t *state) canMend(shard, breach uint32) bool {
 		}
 		then := withLimits(t.brokenRules(shard, n), over)
 		if !t.unknown[n] && lower && over&peers == 0 && (then < breach || then == breach && worst != 0) {
-			return true
+			return t.brokenRules(shard, n), true
 		}
 	}
-	return false
+	return 0, false
 }
 
 // unplaceable returns the shards whose requirements no candidate meets, unless something holds them on one.
@@ -176,16 +178,16 @@ func (t *state) addForbidden(g *pluginapi.Goal) {
 	}
 	if owners+standbys > 0 {
 		g.Unmet = append(g.Unmet, "shards on nodes that Require forbids: "+bound+strconv.Itoa(owners)+" run there, "+
-			strconv.Itoa(standbys)+" have a standby there. Only the type's own require binds standbys and failovers")
+			strconv.Itoa(standbys)+" have a standby there")
 	}
 }
 
-// addExceeded counts the candidates over each limit.
+// addExceeded counts the candidates over each limit that has figures.
 func (t *state) addExceeded(g *pluginapi.Goal) {
 	for r, l := range t.Limit {
 		over := 0
 		for _, n := range t.s.Candidates {
-			if t.limits[r].used[n] > t.limits[r].most[n] {
+			if c := &t.limits[r]; !c.guessed && c.used[n] > c.most[n] {
 				over++
 			}
 		}

@@ -176,12 +176,6 @@ func TestTheNodeFurthestOverItsLimitGivesFirst(t *testing.T) {
 	assert.Less(t, movesOf(p, s)[0].Shard, uint32(2), "although the other has more shards")
 }
 
-func TestWithoutFiguresASpillShowsThatThePreferredNodesAreFull(t *testing.T) {
-	p := Policy{Prefer: firstNodes(1), Limit: []Limit{{Of: "x", Most: Each(1000)}}}
-	assert.Equal(t, []int{2, 8}, place(p, holding(times(10, pluginapi.UnknownLoad), 2, 3)))
-	assert.Equal(t, []int{10, 0}, place(p, holding(times(10, pluginapi.UnknownLoad), 2, 0)))
-}
-
 func TestTheLargestOfManyShardsLeavesFirstForALimit(t *testing.T) {
 	p := Policy{Limit: []Limit{{Of: "x", Most: Each(1000)}}}
 	s := holding(slices.Concat(times(150, 5), times(2, 400), times(40, 5)), 192, 0)
@@ -206,20 +200,6 @@ func TestUnusedShardsDoNotChangeAShare(t *testing.T) {
 	p, s := halfOnTwoNodes(Shards, 100, 1000, 1000, 1000), holding(times(1000, 1), 25, 25, 25, 25)
 	assert.Empty(t, movesOf(p, s))
 	assert.Equal(t, []int{100, 400, 250, 250}, place(p, s), "those of an allocation count")
-}
-
-func TestAShardWithARuleOrAPinIsNoSpill(t *testing.T) {
-	start := func() *pluginapi.Snapshot {
-		s := holding(times(11, pluginapi.UnknownLoad), 3, 0)
-		s.Owners[0] = 1
-		return s
-	}
-	p, pinned := Policy{Prefer: firstNodes(1), Limit: []Limit{{Of: "x", Most: Each(1000)}}}, start()
-	pinned.Pinned = []pluginapi.Pin{{Shard: 0, Node: 1}}
-	assert.Equal(t, []int{10, 1}, place(p, pinned))
-	second := func(n *pluginapi.Node) bool { return number(n) == 1 }
-	p.Require = []Rule{{Shards: func(s uint32) bool { return s == 0 }, Nodes: second}}
-	assert.Equal(t, []int{10, 1}, place(p, start()))
 }
 
 func TestAHugeShareDoesNotOverflowInTheGoal(t *testing.T) {

@@ -26,8 +26,8 @@ const (
 // outranks Balance.
 type Policy struct {
 	Name string
-	// Require binds the owners that the policy chooses, even if a shard then has none. It has at most 14 rules.
-	// It does not bind standbys, so a failover can break it. The type's own require binds both.
+	// Require binds every owner, even if a shard then has none. It has at most 14 rules. A cluster refuses it for a
+	// type with standbys: use the type's own require there.
 	Require []Rule
 	// Limit has at most 4 entries, the most important first. One that all nodes together cannot meet comes last.
 	// If shards fit nowhere, the excess is spread in proportion to the nodes' limits.
@@ -53,17 +53,20 @@ type Load struct {
 	Capacity func(n *pluginapi.Node) uint64 // in any unit; the default is the node's weight
 }
 
-// Limit is the most of a load that a node may hold.
+// Limit is the most of a load that a node may hold. While no shard has a figure, a node may hold its share of the
+// shards, in proportion to Most.
 type Limit struct {
 	Of     string                  // as in Load
 	Shards func(shard uint32) bool // those that count; the default is all
 	Most   func(n *pluginapi.Node) uint64
+	Name   string // as in Rule
 }
 
 // Rule names the nodes for some shards.
 type Rule struct {
 	Shards func(shard uint32) bool // the default is all
 	Nodes  func(n *pluginapi.Node) bool
+	Name   string // for the reasons of moves and waits; optional, and at most 64 bytes
 }
 
 // Share gives some nodes together a fixed percentage of each load. The other nodes divide the rest.
@@ -77,13 +80,14 @@ func Each(amount uint64) func(*pluginapi.Node) uint64 {
 	return func(*pluginapi.Node) uint64 { return amount }
 }
 
-const maxLoads, maxRules, maxTolerance = 4, 14, 50
+const maxLoads, maxRules, maxTolerance, maxName = 4, 14, 50, 64
 
 func (p *Policy) validate() error {
 	var percent uint64
+	rules := slices.Concat(p.Require, p.Prefer)
 	incomplete := slices.ContainsFunc(p.Balance, func(l Load) bool { return l.Of == "" }) ||
 		slices.ContainsFunc(p.Limit, func(l Limit) bool { return l.Of == "" || l.Most == nil }) ||
-		slices.ContainsFunc(slices.Concat(p.Require, p.Prefer), func(r Rule) bool { return r.Nodes == nil })
+		slices.ContainsFunc(rules, func(r Rule) bool { return r.Nodes == nil })
 	for _, s := range p.Share {
 		percent, incomplete = percent+min(s.Percent, 101), incomplete || s.Nodes == nil
 	}
@@ -95,6 +99,9 @@ func (p *Policy) validate() error {
 	case slices.ContainsFunc(p.Balance, func(l Load) bool { return isMisspelt(l.Of) }) ||
 		slices.ContainsFunc(p.Limit, func(l Limit) bool { return isMisspelt(l.Of) }):
 		return errors.New("policy: want the constant for shards, traffic or bytes, or a metric's name without #")
+	case slices.ContainsFunc(rules, func(r Rule) bool { return len(r.Name) > maxName }) ||
+		slices.ContainsFunc(p.Limit, func(l Limit) bool { return len(l.Name) > maxName }):
+		return errors.New("policy: want at most 64 bytes in the name of a rule or limit")
 	case percent > 100:
 		return errors.New("policy: the shares add up to more than 100 percent")
 	case p.Tolerance > maxTolerance:

@@ -97,12 +97,13 @@ func TestConflictingLimitsSettle(t *testing.T) {
 
 func TestCallWithWorkLeftMakesAMove(t *testing.T) {
 	lowest := func(s uint32) bool { return s < 3 }
+	notFirst := func(n *pluginapi.Node) bool { return number(n) > 0 }
 	for name, c := range map[string]struct {
 		policy Policy
 		counts []int
 	}{
 		"preference":     {Policy{Prefer: firstNodes(1)}, []int{9990, 5, 5}},
-		"own preference": {Policy{Prefer: []Rule{{lowest, func(n *pluginapi.Node) bool { return number(n) > 0 }}}}, nil},
+		"own preference": {Policy{Prefer: []Rule{{Shards: lowest, Nodes: notFirst}}}, nil},
 		"own limit":      {Policy{Limit: []Limit{{Of: Shards, Shards: lowest, Most: Each(1)}}}, nil},
 		"balance":        {Policy{}, []int{3400, 3300, 3300}},
 	} {

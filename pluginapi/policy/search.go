@@ -63,6 +63,7 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 		}
 		t.steps += reserved
 	}
+	t.explainWaits(&homes, shards, order)
 	return homes
 }
 
@@ -110,7 +111,8 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 		if t.fails[from]&closed == 0 && len(t.givers) < mostGivers {
 			t.givers = append(t.givers, from)
 		}
-		moves = append(moves, pluginapi.Move{Shard: shard, Target: c.to, Reason: explain(c.mends)})
+		reason := t.explain(shard, c.mends, t.brokenRules(shard, c.to))
+		moves = append(moves, pluginapi.Move{Shard: shard, Target: c.to, Reason: reason})
 		// In one plan a node gives or takes, never both. So each move helps even if the host skips the others.
 		t.fails[from], t.first[c.to] = t.fails[from]|closed, none
 		t.add(shard, from, -1)

@@ -77,7 +77,9 @@ type state struct {
 	fails         []uint32 // by node, the rules that it does not match
 	lacks         []uint32 // by node, a bit for each load without a share there, unless that is all of them
 	lacked        uint32   // those bits of all nodes
-	unknown       []bool   // by node, whether a figure of its shards is missing
+	unknown       []bool   // by node, whether the policy waits for a figure of its shards
+	known         uint64   // how many figures of metrics the shards have
+	memo          []byte   // for the next rebalance
 	common        uint32   // the rules for all shards
 	special       []uint32 // by shard, its other rules; nil if there are none
 	kinds         []uint32 // the distinct sets of requirements that candidates fail
@@ -118,6 +120,7 @@ func newState(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *state {
 		t.loads, t.measured = append(t.loads, c), t.measured || c.measured
 	}
 	t.combineLoads()
+	t.awaitFigures()
 	return t
 }
 
@@ -180,9 +183,10 @@ func sumByNode(values, at []uint32, used, missing []int64) {
 }
 
 // readColumn sums a load by node, for only some shards if that is not nil. An unknown figure counts as the mean.
-func (t *state) readColumn(of string, only func(uint32) bool) column {
-	c := column{values: t.readValues(of), only: only}
-	if of == Shards {
+// If the input lacks the load, each shard counts as 0, or with guess as 1.
+func (t *state) readColumn(of string, only func(uint32) bool, guess bool) column {
+	c := column{values: t.readValues(of), only: only, guessed: guess}
+	if of == Shards || guess {
 		c.mean = 1
 	}
 	var ignored int64
@@ -206,7 +210,10 @@ func (t *state) readColumn(of string, only func(uint32) bool) column {
 	for n := range used {
 		c.total, known = c.total+used[n], known-missing[n]
 	}
-	c.used, c.measured = used, of != Shards && c.total > 0
+	c.used, c.measured = used, of != Shards && !guess && c.total > 0
+	if isMetric(of) && !guess {
+		t.known += uint64(known - ignored)
+	}
 	if known > ignored {
 		c.mean = c.total / (known - ignored)
 	} else if values != nil {
@@ -224,7 +231,7 @@ func (t *state) readColumn(of string, only func(uint32) bool) column {
 }
 
 func (t *state) readLoad(l Load) column {
-	c := t.readColumn(l.Of, nil)
+	c := t.readColumn(l.Of, nil, false)
 	c.share = t.readShares(l)
 	var quiet int64
 	switch l.Of {
@@ -434,7 +441,7 @@ func (t *state) fitPools(tiers []pools, pool []uint8, capacity []float64) {
 
 // readLimit gives a limit a bit in a breach, or a higher one if all nodes together can meet it.
 func (t *state) readLimit(l Limit, bit uint32) column {
-	c := t.readColumn(l.Of, l.Shards)
+	c := t.readColumn(l.Of, l.Shards, isMetric(l.Of) && t.s.Load.Metric(l.Of) == nil)
 	c.most = make([]int64, len(t.fails))
 	shift, factor := 0, int64(1)
 	switch l.Of {
@@ -443,9 +450,14 @@ func (t *state) readLimit(l Limit, bit uint32) column {
 	case Traffic:
 		factor = 1000
 	}
-	excess, noise := c.total, c.total*int64(t.Tolerance)/200
 	for _, n := range t.s.Candidates {
 		c.most[n] = int64(min(l.Most(&t.s.Nodes[n])>>shift, 1<<46)) * factor
+	}
+	if c.guessed {
+		t.limitToShares(&c)
+	}
+	excess, noise := c.total, c.total*int64(t.Tolerance)/200
+	for _, n := range t.s.Candidates {
 		if excess > -noise && t.fails[n]&t.common < required {
 			excess -= c.most[n]
 		}
@@ -454,37 +466,7 @@ func (t *state) readLimit(l Limit, bit uint32) column {
 	if excess <= 0 {
 		c.bit <<= maxLoads
 	}
-	if c.guessed {
-		t.assumeFull(&c)
-	}
 	return c
-}
-
-// assumeFull takes the placement for evidence of a limit without figures: nodes in use are full if a less preferred one
-// has shards that no pin or rule of their own explains.
-func (t *state) assumeFull(c *column) {
-	spilled := slices.Clone(c.used)
-	for shard, rules := range t.special {
-		if rules != 0 && t.at[shard] != none {
-			spilled[t.at[shard]] -= c.of(uint32(shard))
-		}
-	}
-	for _, pin := range t.s.Pinned {
-		if n := t.at[pin.Shard]; n != none && t.rulesOf(pin.Shard) == t.common {
-			spilled[n] -= c.of(pin.Shard)
-		}
-	}
-	var worst uint32
-	for _, n := range t.s.Candidates {
-		if failed := t.fails[n] & t.common; failed < required && spilled[n] > 0 {
-			worst = max(worst, failed)
-		}
-	}
-	for _, n := range t.s.Candidates {
-		if t.fails[n]&t.common < worst && c.used[n] > 0 {
-			c.most[n] = min(c.most[n], c.used[n])
-		}
-	}
 }
 
 // addLimit appends a limit. It outranks an earlier one only if it can be met and that one cannot. Where noise decides
@@ -618,17 +600,4 @@ func withLimits(breach, limits uint32) uint32 {
 		return breach
 	}
 	return breach&^(overLimit-1) | overLimit | limits
-}
-
-// explain says why a shard with a breach should move.
-func explain(breach uint32) string {
-	switch {
-	case breach >= required:
-		return "its node breaks a requirement"
-	case breach >= overLimit:
-		return "its node is over a limit"
-	case breach > 0:
-		return "another node is preferred"
-	}
-	return "balance"
 }

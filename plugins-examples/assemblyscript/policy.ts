@@ -23,12 +23,14 @@ export class Limit {
   load: string = "";
   shards: ((shard: u32) => bool) | null = null; // those that count; by default all
   most: ((node: Node) => u64) | null = null;
+  name: string = ""; // optional; it appears in reasons
 }
 
 // The nodes for some shards.
 export class Rule {
   shards: ((shard: u32) => bool) | null = null; // by default all
   nodes: ((node: Node) => bool) | null = null;
+  name: string = ""; // optional; it appears in reasons
 }
 
 // A fixed percentage of each load for some nodes together. The other nodes divide the rest.
@@ -40,7 +42,7 @@ export class Share {
 // Every field is optional. require outranks limit, which outranks prefer, which outranks balance.
 export class Policy {
   name: string = "";
-  require: Rule[] = []; // binds the owners that the policy chooses, but no standby or failover
+  require: Rule[] = []; // binds every owner; refused for a type with standbys
   limit: Limit[] = []; // the most important first
   prefer: Rule[] = []; // the most important first
   balance: Load[] = []; // by default, the shards
@@ -79,6 +81,7 @@ export function registerPolicy(policy: (settings: Settings) => Policy): void {
 
 let derived: Derived | null = null;
 let snapshot: Snapshot | null = null; // drover_price needs it after drover_terms has returned
+let output: Writer | null = null; // of drover_terms; a function cannot capture it
 
 const NO_SEARCH = "this policy has no search: compile it with terms.ts, and run `drover strategy link FILE`, as " +
   "the Makefile of a new project does";
@@ -155,19 +158,16 @@ export function drover_terms(at: usize, len: u32): u64 {
   if (error !== null) return failure(error);
   snapshot = s;
   const p = derived!.policy, w = new Writer(4);
+  output = w;
   w.number("budget", p.budget);
   w.number("tolerance", p.tolerance);
   w.flag("priced", p.price !== null);
   w.list("terms", p.require.length + p.limit.length + p.prefer.length + p.balance.length + p.share.length);
-  for (let i = 0; i < p.require.length; i++) write(w, "require", "", 0, p.require[i].shards, p.require[i].nodes, null);
-  for (let i = 0; i < p.limit.length; i++) {
-    write(w, "limit", p.limit[i].load, 0, p.limit[i].shards, null, p.limit[i].most);
-  }
-  for (let i = 0; i < p.prefer.length; i++) write(w, "prefer", "", 0, p.prefer[i].shards, p.prefer[i].nodes, null);
-  for (let i = 0; i < p.balance.length; i++) {
-    write(w, "balance", p.balance[i].load, 0, null, null, p.balance[i].capacity);
-  }
-  for (let i = 0; i < p.share.length; i++) write(w, "share", "", p.share[i].percent, null, p.share[i].nodes, null);
+  p.require.forEach((r: Rule): void => write("require", r.name, "", 0, r.shards, r.nodes, null));
+  p.limit.forEach((l: Limit): void => write("limit", l.name, l.load, 0, l.shards, null, l.most));
+  p.prefer.forEach((r: Rule): void => write("prefer", r.name, "", 0, r.shards, r.nodes, null));
+  p.balance.forEach((l: Load): void => write("balance", "", l.load, 0, null, null, l.capacity));
+  p.share.forEach((s: Share): void => write("share", "", "", s.percent, null, s.nodes, null));
   return w.answer();
 }
 
@@ -178,19 +178,21 @@ export function drover_price(shard: u32, to: u32): u64 {
 
 // write evaluates one term. Without matches or figure, a node's figure is its weight.
 function write(
-  w: Writer, kind: string, name: string, percent: u64, only: ((shard: u32) => bool) | null,
+  kind: string, name: string, subject: string, percent: u64, only: ((shard: u32) => bool) | null,
   matches: ((node: Node) => bool) | null, figure: ((node: Node) => u64) | null,
 ): void {
-  const s = snapshot!, figures = new Uint64Array(s.nodes.length), allNodes = kind == "require";
+  const s = snapshot!, w = output!, figures = new Uint64Array(s.nodes.length), allNodes = kind == "require";
   for (let k = 0, count = allNodes ? s.nodes.length : s.candidates.length; k < count; k++) {
     const n = allNodes ? k : <i32>s.candidates[k], node = s.nodes[n];
     figures[n] = matches ? u64(matches(node)) : figure ? figure(node) : max<u64>(node.weight, 1);
   }
-  w.map(only ? 5 : 4);
+  w.map(only ? 6 : 5);
   w.text("kind");
   w.text(kind);
-  w.text("of");
+  w.text("name");
   w.text(name);
+  w.text("of");
+  w.text(subject);
   w.number("percent", percent);
   w.uint64s("nodes", figures);
   if (!only) return;

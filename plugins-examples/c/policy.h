@@ -20,16 +20,16 @@ enum { DROVER_MAX_RULES = 14 };
 // A load to even out. The capacity is in any unit, and by default the node's weight.
 typedef struct { const char *of; u64 (*capacity)(const drover_node *node); } drover_balance;
 // The most of a load that a node may hold. If shards is set, only those count.
-typedef struct { const char *of; u64 (*most)(const drover_node *node); int (*shards)(u32 shard); } drover_limit;
-// The nodes for some shards, or by default for all.
-typedef struct { int (*nodes)(const drover_node *node); int (*shards)(u32 shard); } drover_rule;
+typedef struct { const char *of; u64 (*most)(const drover_node *); int (*shards)(u32); const char *name; } drover_limit;
+// The nodes for some shards, or by default for all. The optional name of a rule or limit appears in reasons.
+typedef struct { int (*nodes)(const drover_node *node); int (*shards)(u32 shard); const char *name; } drover_rule;
 // A fixed percentage of each load for some nodes together. The other nodes divide the rest.
 typedef struct { u64 percent; int (*nodes)(const drover_node *node); } drover_share;
 
 // Every field may stay 0. require outranks limit, which outranks prefer, which outranks balance.
 typedef struct {
 	const char *name;
-	drover_rule require[DROVER_MAX_RULES]; // binds the owners that the policy chooses, but no standby or failover
+	drover_rule require[DROVER_MAX_RULES];    // binds every owner; refused for a type with standbys
 	drover_limit limit[DROVER_MAX_LOADS];     // the most important first
 	drover_rule prefer[DROVER_MAX_RULES];     // the most important first
 	drover_balance balance[DROVER_MAX_LOADS]; // by default, the shards
@@ -152,7 +152,7 @@ static drover_snapshot dp_snapshot;
 static const drover_policy *dp_policy;
 
 typedef struct {
-	const char *kind, *of;
+	const char *kind, *name, *of;
 	u64 percent;
 	int (*matches)(const drover_node *node);
 	u64 (*figure)(const drover_node *node); // without either, the node's weight
@@ -163,22 +163,23 @@ typedef struct {
 // dp_list fills in the terms of a policy, and returns their end.
 static dp_term *dp_list(const drover_policy *p, dp_term *t) {
 	for (const drover_rule *r = p->require; r < p->require + DROVER_MAX_RULES; r++)
-		if (r->nodes) *t++ = (dp_term){"require", "", 0, r->nodes, 0, r->shards, 1};
+		if (r->nodes) *t++ = (dp_term){"require", r->name, "", 0, r->nodes, 0, r->shards, 1};
 	for (const drover_limit *l = p->limit; l < p->limit + DROVER_MAX_LOADS; l++)
-		if (l->of) *t++ = (dp_term){"limit", l->of, 0, 0, l->most, l->shards, 0};
+		if (l->of) *t++ = (dp_term){"limit", l->name, l->of, 0, 0, l->most, l->shards, 0};
 	for (const drover_rule *r = p->prefer; r < p->prefer + DROVER_MAX_RULES; r++)
-		if (r->nodes) *t++ = (dp_term){"prefer", "", 0, r->nodes, 0, r->shards, 0};
+		if (r->nodes) *t++ = (dp_term){"prefer", r->name, "", 0, r->nodes, 0, r->shards, 0};
 	for (const drover_balance *b = p->balance; b < p->balance + DROVER_MAX_LOADS; b++)
-		if (b->of) *t++ = (dp_term){"balance", b->of, 0, 0, b->capacity, 0, 0};
+		if (b->of) *t++ = (dp_term){"balance", 0, b->of, 0, 0, b->capacity, 0, 0};
 	for (const drover_share *s = p->share; s < p->share + DROVER_MAX_LOADS; s++)
-		if (s->nodes) *t++ = (dp_term){"share", "", s->percent, s->nodes, 0, 0, 0};
+		if (s->nodes) *t++ = (dp_term){"share", 0, "", s->percent, s->nodes, 0, 0, 0};
 	return t;
 }
 
 // dp_put_term writes into memory that is all zeros.
 static u8 *dp_put_term(u8 *w, const dp_term *t) {
 	const drover_snapshot *s = &dp_snapshot;
-	w = drover_put_text(drover_put_text(drover_put(w, DROVER_MAP, t->shards ? 5 : 4), "kind"), t->kind);
+	w = drover_put_text(drover_put_text(drover_put(w, DROVER_MAP, t->shards ? 6 : 5), "kind"), t->kind);
+	w = drover_put_text(drover_put_text(w, "name"), t->name ? t->name : "");
 	w = drover_put_text(drover_put_text(w, "of"), t->of);
 	w = drover_put(drover_put_text(w, "percent"), DROVER_UINT, t->percent);
 	w = drover_put(drover_put(drover_put_text(w, "nodes"), DROVER_TAG, DP_U64S), DROVER_BYTES, 8 * s->node_count);
@@ -204,7 +205,8 @@ DROVER_EXPORT("drover_terms") u64 dp_terms(u32 ptr, u32 len) {
 	dp_term terms[DP_MAX_TERMS], *end = dp_list(p, terms);
 	u64 room = 96;
 	for (const dp_term *t = terms; t < end; t++)
-		room += 64 + drover_room(t->of) + 8 * s->node_count + (t->shards ? s->owners.count / 8 : 0);
+		room += 72 + drover_room(t->name ? t->name : "") + drover_room(t->of) + 8 * s->node_count +
+			(t->shards ? s->owners.count / 8 : 0);
 	u8 *out = DP_ZEROS(u8, room), *w = drover_put(out, DROVER_MAP, 4);
 	w = drover_put(drover_put_text(w, "budget"), DROVER_UINT, p->budget);
 	w = drover_put(drover_put_text(w, "tolerance"), DROVER_UINT, p->tolerance);

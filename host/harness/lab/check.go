@@ -28,7 +28,11 @@ func (s *Strategy) Accept(c *Cluster, shards []uint32, a *Answer) error {
 	}
 	var p *decision.Error
 	var failure *pluginapi.Failure
+	var broken *RequireError
 	switch {
+	case errors.As(a.Err, &broken):
+		f.Right = "a permitted node, or none; a term may depend only on the configuration, a shard's number and a " +
+			"node's labels"
 	case errors.As(a.Err, &p):
 		f.What = fmt.Sprintf("%s broke the rule %s: %v", a.Op, p.Rule, p)
 		f.Right = allowed(p, c)

@@ -59,6 +59,7 @@ func simulateOnModel(ctx context.Context, w *world, lastEvent int) error {
 		p.judge = &judge.Judge{
 			Subject: p.subject, Quiet: cmp.Or(s.Quiet, defaultQuiet), Balances: s.Balances, SmallTypes: s.SmallTypes,
 		}
+		p.judge.Start(new(copyOf(&w.c.s)))
 		if len(s.FullDisks) > 0 {
 			p.judge.Allowed = []finding.Name{
 				finding.NeedlessMoves, finding.UnusedNode, finding.OverloadedNode, finding.OneZone,

@@ -32,6 +32,7 @@ type Strategy struct {
 	compiled        map[host.Engine]*host.Module
 	prepared        map[way]*host.Strategy
 	capacityIgnored sync.Map // what each prepared strategy says of itself
+	withoutRequire  sync.Map // has the prepared strategies that have no such term
 	// backtested has, by type, what the last rebalance of Backtest left. It is nil before the first.
 	backtested map[string][]byte
 }
@@ -77,12 +78,19 @@ func (s *Strategy) By(o host.Options) *Strategy {
 // OnCall sets a function that gets the record of each allocation and rebalance, with its input and its log.
 func (s *Strategy) OnCall(observe func(*host.Record)) { s.onCall = observe }
 
-// call makes one call of the prepared strategy.
+// call makes one call of the prepared strategy. A decision that breaks a Require counts as invalid.
 func (s *Strategy) call(ctx context.Context, h *host.Strategy, op pluginapi.Op, in *pluginapi.Snapshot,
 	shards []uint32, budget time.Duration) host.Result {
 	result := h.Call(ctx, op, in, shards, budget)
 	if s.onCall != nil {
 		s.onCall(result.Record)
+	}
+	err := s.obeysTerms(ctx, h, in, shards, &result)
+	if err != nil {
+		record := *result.Record
+		record.Verdict = host.VerdictOutput
+		result = host.Result{Record: &record}
+		result.Err = err
 	}
 	return result
 }

@@ -86,7 +86,7 @@ func (p *parser) noFindings(path string, v any) judge {
 		p.fail(path, "want true, got %s", tomldoc.Describe(v))
 		return nil
 	}
-	return func(_ context.Context, o *outcome) error {
+	return func(ctx context.Context, o *outcome) error {
 		if len(o.run.Findings) == 0 {
 			return nil
 		}
@@ -94,6 +94,7 @@ func (p *parser) noFindings(path string, v any) judge {
 		if f.Name == string(finding.FailedCall) && o.run.Failed() != nil { // otherwise the goal call has failed
 			return o.strategy.Failure(o.run)
 		}
-		return o.fault(lab.CheckFindings, finding.Name(f.Name).Expected(), "%s: %s", f.Name, f.Detail)
+		expected := phase.Expected(finding.Name(f.Name), o.strategy.Terms(ctx, o.before) != nil)
+		return o.fault(lab.CheckFindings, expected, "%s: %s", f.Name, f.Detail)
 	}
 }

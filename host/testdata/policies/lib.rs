@@ -11,7 +11,7 @@ fn policy(settings: &mut Settings) -> Policy {
     let percent = settings.uint("percent", 5, "of the canaries");
     match settings.text("policy", "", "its name") {
         "even" => p.balance_by(SHARDS, |_| 1).budget(10),
-        "rooms" => p.balance("tick_us").limit("players", |n| 120 * n.weight),
+        "rooms" => p.balance("tick_us").limit("players", |n| 120 * n.weight).named("seats"),
         "two" => p.balance("cpu_us").balance_by("heap_kb", |n| n.weight << n.has_role("himem") as u64),
         "lease" => p.balance(TRAFFIC).price(|s, i, to| if s.standby.at(i as usize) == Some(to) { 1 } else { 10 }),
         "slicer" => {
@@ -19,10 +19,12 @@ fn policy(settings: &mut Settings) -> Policy {
         }
         "spot" => p.prefer(lacks("spot")).limit(SHARDS, |n| if n.has_role("spot") { 1 << 20 } else { n.weight / 5 }),
         "canary" => p.share(percent, |n| n.has_role("canary")),
-        "apart" => {
-            p.balance(TRAFFIC).limit_for(|s| s < 3, SHARDS, |_| 1).prefer_for(|s| s % 8 == 7, |n| n.zone == "z1")
-        }
-        "gpu" => p.require_for(|s| s % 4 == 0, lacks("no-gpu")),
+        "apart" => p
+            .balance(TRAFFIC)
+            .limit_for(|s| s < 3, SHARDS, |_| 1)
+            .prefer_for(|s| s % 8 == 7, |n| n.zone == "z1")
+            .named("near"),
+        "gpu" => p.require_for(|s| s % 4 == 0, lacks("no-gpu")).named("gpu"),
         "both" => p.balance(TRAFFIC).balance(BYTES),
         "four" => {
             p.balance(TRAFFIC).balance(BYTES).balance("cpu_us").balance("heap_kb").limit(SHARDS, |n| 400 * n.weight)

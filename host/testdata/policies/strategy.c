@@ -49,7 +49,7 @@ static void strategy_policy(drover_policy *p) {
 	drover_balance *b = p->balance;
 	drover_limit *l = p->limit;
 	if (drover_is(name, "even")) b[0] = (drover_balance){DROVER_OF_SHARDS, one}, p->budget = 10;
-	if (drover_is(name, "rooms")) b[0].of = "tick_us", l[0] = (drover_limit){"players", players};
+	if (drover_is(name, "rooms")) b[0].of = "tick_us", l[0] = (drover_limit){"players", players, 0, "seats"};
 	if (drover_is(name, "two")) b[0].of = "cpu_us", b[1] = (drover_balance){"heap_kb", memory};
 	if (drover_is(name, "lease")) b[0].of = DROVER_OF_TRAFFIC, p->price = to_standby;
 	if (drover_is(name, "slicer")) b[0].of = "tick_us", p->price = size, p->budget = 1 << 30;
@@ -57,9 +57,9 @@ static void strategy_policy(drover_policy *p) {
 	if (drover_is(name, "canary")) p->share[0] = (drover_share){percent, is_canary};
 	if (drover_is(name, "apart")) {
 		b[0].of = DROVER_OF_TRAFFIC, l[0] = (drover_limit){DROVER_OF_SHARDS, one, lowest};
-		p->prefer[0] = (drover_rule){in_z1, eighth};
+		p->prefer[0] = (drover_rule){in_z1, eighth, "near"};
 	}
-	if (drover_is(name, "gpu")) p->require[0] = (drover_rule){has_gpu, fourth};
+	if (drover_is(name, "gpu")) p->require[0] = (drover_rule){has_gpu, fourth, "gpu"};
 	if (drover_is(name, "both") || drover_is(name, "four")) b[0].of = DROVER_OF_TRAFFIC, b[1].of = DROVER_OF_BYTES;
 	if (drover_is(name, "four")) b[2].of = "cpu_us", b[3].of = "heap_kb", l[0] = (drover_limit){DROVER_OF_SHARDS, many};
 	if (drover_is(name, "metric")) b[0].of = "tick_us";

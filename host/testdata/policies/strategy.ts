@@ -32,7 +32,10 @@ function size(s: Snapshot, shard: u32, to: u32): u64 {
 function named(name: string, percent: u64): Policy {
   if (name == "even") return { balance: [{ load: SHARDS, capacity: one }], budget: 10 };
   if (name == "rooms") {
-    return { balance: [{ load: "tick_us" }], limit: [{ load: "players", most: (n: Node): u64 => 120 * n.weight }] };
+    return {
+      balance: [{ load: "tick_us" }],
+      limit: [{ load: "players", most: (n: Node): u64 => 120 * n.weight, name: "seats" }],
+    };
   }
   if (name == "two") return { balance: [{ load: "cpu_us" }, { load: "heap_kb", capacity: heap }] };
   if (name == "lease") return { balance: [{ load: TRAFFIC }], price: toStandby };
@@ -43,10 +46,10 @@ function named(name: string, percent: u64): Policy {
     return {
       balance: [{ load: TRAFFIC }],
       limit: [{ load: SHARDS, shards: (s: u32): bool => s < 3, most: one }],
-      prefer: [{ shards: (s: u32): bool => s % 8 == 7, nodes: inZ1 }],
+      prefer: [{ shards: (s: u32): bool => s % 8 == 7, nodes: inZ1, name: "near" }],
     };
   }
-  if (name == "gpu") return { require: [{ shards: (s: u32): bool => s % 4 == 0, nodes: hasGpu }] };
+  if (name == "gpu") return { require: [{ shards: (s: u32): bool => s % 4 == 0, nodes: hasGpu, name: "gpu" }] };
   if (name == "both") return { balance: [{ load: TRAFFIC }, { load: BYTES }] };
   if (name == "four") {
     return {

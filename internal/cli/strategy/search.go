@@ -183,13 +183,19 @@ func (r *testResult) printFindings(b *strings.Builder) {
 		}
 		b.WriteByte('\n')
 	}
+	ofPolicy := len(r.Findings) > 0 && r.Findings[0].OfPolicy
+	if ofPolicy {
+		b.WriteString("Drover's search decides for a policy. If the terms are right for this history, report the " +
+			"finding with its scenario.\n")
+	} else if allowable != nil {
+		b.WriteString("If the placement is intended, say so in the strategy's goal: see docs/strategies/goals.md.\n")
+	}
 	if allowable != nil {
 		which := "without a config"
 		if allowable.HasConfig {
 			which = "with the same config"
 		}
-		fmt.Fprintf(b, "If the placement is intended, say so in the strategy's goal: see docs/strategies/goals.md.\n"+
-			"To switch the check off, write allow.%s = \"REASON\" in a scenario %s, or pass --allow.\n",
+		fmt.Fprintf(b, "To switch the check off, write allow.%s = \"REASON\" in a scenario %s, or pass --allow.\n",
 			allowable.Name, which)
 	}
 	if len(r.Findings) > 0 {

@@ -50,6 +50,7 @@ type Judge struct {
 	Sampled bool
 
 	gaps
+	policyState
 	findings       []finding.Finding
 	ended          bool // further rounds would show nothing more
 	placesStandbys bool
@@ -151,6 +152,7 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 		j.fail(ask.Op.String(), reply.Failure.Detail)
 		return
 	}
+	j.followOwners()
 	if ask.Op == pluginapi.OpRebalance {
 		j.placesStandbys, j.released = reply.Plan.Standbys != nil, map[uint32]string{}
 		j.proposes = len(reply.Plan.Moves)+len(reply.Plan.Standbys) > 0
@@ -172,6 +174,9 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 		delete(j.declined, shard)
 		if reply.Homes.Nodes[k] == pluginapi.NoTarget && len(j.input.Candidates) > 0 {
 			j.declined[shard] = reply.Homes.Reason
+			if k < len(reply.Homes.Reasons) {
+				j.declined[shard] = cmp.Or(reply.Homes.Reasons[k], reply.Homes.Reason)
+			}
 		}
 		// The host skips such a move of stored state, but it would restart a shard that is in memory.
 		if to := reply.Homes.Nodes[k]; to != pluginapi.NoTarget && j.input.Nodes[to].Name == j.released[shard] {
@@ -265,7 +270,7 @@ func (j *Judge) conclude(final bool) bool {
 			j.report(finding.NeedlessMoves, j.unbalancingMoves(g))
 		}
 	}
-	j.report(finding.GoalMissed, j.ignoredWeight(g))
+	j.report(finding.GoalMissed, j.ignoredWeight(g, j.isPolicy))
 	if goal != nil && goal.Hashed {
 		j.report(finding.NeedlessMoves, j.movesAfterRestarts(j.input))
 	}
@@ -308,8 +313,12 @@ func (j *Judge) Expired() {
 
 // judgePlacement returns what is wrong with the placement of the last call.
 func (j *Judge) judgePlacement(g *group) (found []finding.Finding) {
-	if detail := j.unallocated(g.goal); detail != "" {
+	permitted := j.permissions()
+	if detail := j.unallocated(g.goal, permitted); detail != "" {
 		return []finding.Finding{{Name: finding.Unallocated, Detail: detail}}
+	}
+	if detail := permitted.neglected(); detail != "" && !j.proposes && !isTemporary(j.input) {
+		return []finding.Finding{{Name: finding.GoalMissed, Detail: detail}}
 	}
 	switch {
 	case j.proposes || isTemporary(j.input) || g.awaitsMetrics():
@@ -333,7 +342,9 @@ func isTemporary(in *pluginapi.Snapshot) bool {
 	})
 }
 
-func (j *Judge) unallocated(goal *pluginapi.Goal) string {
+// unallocated describes shards that lack an owner for no good reason. permitted is nil except for a policy with Require,
+// whose shards may always wait for a permitted node. It may not replace a strategy if running shards then have none.
+func (j *Judge) unallocated(goal *pluginapi.Goal, permitted *permissions) string {
 	in, excused := j.input, []uint32(nil)
 	if goal != nil && !j.Replaces { // a new strategy must find owners in the cluster as it is
 		excused = slices.Sorted(slices.Values(goal.Unplaceable))
@@ -341,14 +352,21 @@ func (j *Judge) unallocated(goal *pluginapi.Goal) string {
 	shards := slices.DeleteFunc(slices.Sorted(maps.Keys(j.declined)), func(shard uint32) bool {
 		owner := in.OwnerOf(shard)
 		_, isExcused := slices.BinarySearch(excused, shard)
+		if permitted != nil {
+			isExcused = !permitted.hasCandidate(shard)
+		}
 		return isExcused || owner != pluginapi.NoTarget && in.Nodes[owner].State != pluginapi.StateDraining &&
 			in.Nodes[owner].State != pluginapi.StateLeaving
 	})
 	if len(shards) == 0 {
-		if goal != nil && j.Replaces && !j.Sampled && len(in.Candidates) > 0 {
-			return Unplaceable(len(goal.Unplaceable))
+		switch {
+		case goal == nil || !j.Replaces || j.Sampled || len(in.Candidates) == 0:
+			return ""
+		case permitted != nil:
+			_, stranded := permitted.misplaced()
+			return Unplaceable(len(stranded))
 		}
-		return ""
+		return Unplaceable(len(goal.Unplaceable))
 	}
 	where := "without an owner"
 	if owner := in.OwnerOf(shards[0]); owner != pluginapi.NoTarget {

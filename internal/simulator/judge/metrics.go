@@ -66,7 +66,7 @@ func (g *group) awaitsMetrics() bool {
 // and the shard has only got one of them since. With a limit on that metric, the same input calls for one placement if
 // the shards turn out small, and for another if they turn out large.
 func (j *Judge) informedMoves() []model.Move {
-	if !j.guessed {
+	if !j.guessed && !j.allocatedBlindly() {
 		return j.moves
 	}
 	return slices.DeleteFunc(slices.Clone(j.moves), func(mv model.Move) bool {
@@ -157,6 +157,9 @@ type gaps struct {
 // blindPart is the part of its shards that a node may gain or lose while its metrics are unknown.
 const blindPart = 0.3
 
+// policyWait is how long a policy waits for lost figures before it goes by estimates, in milliseconds.
+const policyWait = 120_000
+
 // followGaps finds a plan that fills or empties a node only because its metrics have become unknown.
 func (j *Judge) followGaps(plan *pluginapi.Plan) {
 	in := j.input
@@ -179,6 +182,9 @@ func (j *Judge) followGaps(plan *pluginapi.Plan) {
 		if j.proposes {
 			j.content = nil
 		}
+		return
+	}
+	if j.isPolicy && in.Now >= was.Now+policyWait {
 		return
 	}
 	before, after := was.Placement().Counts, in.Placement()

@@ -27,7 +27,7 @@ func sameLabels(a, b *pluginapi.Node) bool {
 // ignoredWeight checks the goal itself, which may share that mistake with the decisions. It takes two nodes without
 // labels, of which the larger has no larger share. Rounding or a cap can explain that, but not if the same holds for
 // extreme weights, whichever node gets them.
-func (s *Subject) ignoredWeight(g *group) string {
+func (s *Subject) ignoredWeight(g *group, isPolicy bool) string {
 	in := g.in
 	plain := slices.DeleteFunc(slices.Clone(g.nodes), func(n int) bool {
 		return in.Nodes[n].Zone != "" || len(in.Nodes[n].Tags) > 0 || g.weights[n] == noShare
@@ -53,8 +53,12 @@ func (s *Subject) ignoredWeight(g *group) string {
 	if !suspect || gains(large, small) || gains(small, large) {
 		return ""
 	}
-	return fmt.Sprintf("its goal gives node %s (weight %d) no larger share than node %s (weight %d): go by the "+
-		"weights, or say in its description that it ignores capacity", x.Name, x.Weight, y.Name, y.Weight)
+	advice := "go by the weights, or say in its description that it ignores capacity"
+	if isPolicy {
+		advice = "let Capacity go by the weight for all nodes and configurations, or for none"
+	}
+	return fmt.Sprintf("its goal gives node %s (weight %d) no larger share than node %s (weight %d): %s", x.Name,
+		x.Weight, y.Name, y.Weight, advice)
 }
 
 // movesAfterRestarts finds a hash of something that changes whenever a node starts.

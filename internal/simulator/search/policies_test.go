@@ -220,3 +220,81 @@ func TestSummaryPrefersAnExampleWithEnoughShards(t *testing.T) {
 		require.Equal(t, 40, s.shards)
 	}
 }
+
+// onlyAB keeps all shards off the nodes other than a and b.
+type onlyAB struct{ policy.Strategy[onlyAB] }
+
+func (onlyAB) Policy(*policy.Config) policy.Policy {
+	permitted := func(n *pluginapi.Node) bool { return n.Name == "a" || n.Name == "b" || n.HasRole("eu") }
+	return policy.Policy{Require: []policy.Rule{{Name: "eu", Nodes: permitted}}}
+}
+
+// careless states the terms of onlyAB, but allocates as if it had none.
+type careless struct{ onlyAB }
+
+func (careless) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
+	return project.Strategy{}.Allocate(s, shards)
+}
+
+// complacent states those terms too, but neither its rebalance nor its goal minds a shard on a forbidden node.
+type complacent struct{ onlyAB }
+
+func (complacent) Rebalance(*pluginapi.Snapshot) (pluginapi.Plan, error) {
+	return pluginapi.Plan{}, nil
+}
+
+func (complacent) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
+	return pluginapi.Goal{Measure: pluginapi.MeasureNone}, nil
+}
+
+func failureOf(t *testing.T, one *scenario.Scenario, strategy pluginapi.Strategy) string {
+	result, err := one.Run(t.Context(), lab.Native("test", strategy))
+	require.NoError(t, err)
+	if result.OK {
+		return ""
+	}
+	return result.Failures[0].Text
+}
+
+func TestTheGeneratedCrashScenarioFailsIfARequireIsBroken(t *testing.T) {
+	scenarios, err := scenario.Load("../../../plugins-examples/project/all/scenarios/strategy.toml")
+	require.NoError(t, err)
+	crash := scenarios[2]
+	require.Contains(t, crash.Name, "crashes")
+	require.Empty(t, failureOf(t, crash, onlyAB{}))
+	require.Contains(t, failureOf(t, crash, careless{}), `to node c, which Require "eu" forbids`)
+	require.Contains(t, failureOf(t, crash, complacent{}), `stays on node c, which Require "eu" forbids`)
+}
+
+func TestScenariosHoldAPolicyToItsTerms(t *testing.T) {
+	const settles = "\nop = 'play'\nsettle = true\nexpect.no_findings = true\n"
+	failure := func(strategy pluginapi.Strategy, text string) string {
+		scenarios, err := scenario.Parse("test", []byte("nodes = ['a', 'c']\n"+text))
+		require.NoError(t, err)
+		return failureOf(t, scenarios[0], strategy)
+	}
+	crash := "owners = ['a', 'a']\nevents = [{ round = 1, kind = 'crash', node = 'a' }]" + settles
+	require.Empty(t, failure(onlyAB{}, crash), "the shards wait for a permitted node")
+	require.Regexp(t, `(?s)goes to node c, which Require "eu" forbids.*a type without standbys`,
+		failure(onlyAB{}, crash+"standby = ['c', 'c']"))
+	for _, op := range []string{"allocate", "play"} {
+		require.Contains(t, failure(careless{}, "shards = 4\nexpect.homeless = 0\nop = '"+op+"'"), `Require "eu" forbids`)
+	}
+}
+
+func TestTheSearchFindsABrokenRequire(t *testing.T) {
+	scenarios, err := scenario.Parse("test", []byte(`nodes = [{ name = "x", roles = ["eu"] }, "y"]
+		shards = 4
+		op = "rebalance"
+		expect.moves_at_most = 4`))
+	require.NoError(t, err)
+	o := Options{Seed: 1, Histories: 4, Scenarios: scenarios}
+	results, err := Run(t.Context(), lab.Native("careless", careless{}), o)
+	require.NoError(t, err)
+	require.NotEmpty(t, results)
+	require.Contains(t, results[0].Detail, `Require "eu" forbids`)
+	require.NotContains(t, results[0].String(), results[0].Name.Expected(), "that advice is for handwritten code")
+	results, err = Run(t.Context(), lab.Native("right", onlyAB{}), o)
+	require.NoError(t, err)
+	require.Empty(t, results)
+}

@@ -19,6 +19,11 @@ func (s *searcher) probe(p *profile) (err error) {
 		return nil
 	}
 	p.probed = true
+	terms := s.strategy.Terms(s.ctx, lab.NewCluster(probeNodes, probeShards).Configure(p.config))
+	p.isPolicy = terms != nil
+	for i := 0; p.isPolicy && i < len(terms.List); i++ {
+		p.requires = p.requires || terms.List[i].Kind == pluginapi.TermRequire
+	}
 	if err := s.probeMetrics(p); err != nil {
 		return err
 	}

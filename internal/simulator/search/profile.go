@@ -26,6 +26,8 @@ type profile struct {
 	balances []string // the measures of load that the strategy evens out
 
 	needsLabels bool // its rules cannot be met on nodes without labels
+	isPolicy    bool
+	requires    bool // it is a policy with Require
 }
 
 // profiles returns one for each configuration. The first is the default one.

@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/host/harness/lab"
 	"github.com/droverhq/drover/host/harness/scenario"
 	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/judge"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -50,12 +51,13 @@ type Result struct {
 	Scenario string   `json:"scenario"` // a file that fails until the strategy is fixed
 
 	HasConfig bool `json:"-"` // the history configures the strategy
+	OfPolicy  bool `json:"-"` // the strategy states terms, so its author does not write its decisions
 }
 
 // String explains the result in several lines.
 func (r *Result) String() string {
 	return fmt.Sprintf("%s\n      %s\n      expected: %s\n      seed:     %d", r.Finding,
-		strings.Join(r.History, "\n      "), r.Name.Expected(), r.Seed)
+		strings.Join(r.History, "\n      "), judge.Expected(r.Name, r.OfPolicy), r.Seed)
 }
 
 // ErrNoConfig says that there was nothing to search.
@@ -117,6 +119,9 @@ func (s *searcher) historyOf(seed uint64, profiles []*profile, o *Options) (*his
 	}
 	h := generate(seed, p, o)
 	h.disturbMetrics(seed)
+	if p.requires { // a cluster refuses such a policy for a type with standbys
+		h.standbys = 0
+	}
 	return h, nil
 }
 
@@ -165,7 +170,7 @@ func (s *searcher) playAll(batch []attempt, ignored []finding.Name) {
 func (s *searcher) resultOf(found hit, seed uint64) *Result {
 	h, f := s.shrink(found.history, found.Finding)
 	text := h.scenario(string(f.Name), fmt.Sprintf("Found by drover strategy test with seed %d.", seed))
-	return &Result{f, seed, h.describe(), text, len(h.settings) > 0}
+	return &Result{f, seed, h.describe(), text, len(h.settings) > 0, found.history.profile.isPolicy}
 }
 
 // play ends with the first finding that is neither allowed, ignored nor advisory.

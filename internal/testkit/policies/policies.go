@@ -31,7 +31,7 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 		p.Balance, p.Budget = []policy.Load{{Of: policy.Shards, Capacity: policy.Each(1)}}, 10
 	case "rooms": // tick time, up to a number of players
 		p.Balance = []policy.Load{{Of: "tick_us"}}
-		p.Limit = []policy.Limit{{Of: "players", Most: func(n *node) uint64 { return 120 * n.Weight }}}
+		p.Limit = []policy.Limit{{Name: "seats", Of: "players", Most: func(n *node) uint64 { return 120 * n.Weight }}}
 	case "two": // processor and memory, of which some nodes have more
 		p.Balance = []policy.Load{{Of: "cpu_us"}, {Of: "heap_kb", Capacity: memory}}
 	case "lease": // traffic, preferably by a move to the standby
@@ -47,9 +47,9 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 		p.Balance = []policy.Load{{Of: policy.Traffic}}
 		lowest := func(s uint32) bool { return s < 3 }
 		p.Limit = []policy.Limit{{Of: policy.Shards, Shards: lowest, Most: policy.Each(1)}}
-		p.Prefer = []policy.Rule{{Shards: func(s uint32) bool { return s%8 == 7 }, Nodes: inZone("z1")}}
+		p.Prefer = []policy.Rule{{Name: "near", Shards: func(s uint32) bool { return s%8 == 7 }, Nodes: inZone("z1")}}
 	case "gpu":
-		p.Require = []policy.Rule{{Shards: func(s uint32) bool { return s%4 == 0 }, Nodes: lacks("no-gpu")}}
+		p.Require = []policy.Rule{{Name: "gpu", Shards: func(s uint32) bool { return s%4 == 0 }, Nodes: lacks("no-gpu")}}
 	case "both":
 		p.Balance = []policy.Load{{Of: policy.Traffic}, {Of: policy.Bytes}}
 	case "four":

@@ -85,11 +85,11 @@ func read(s *pluginapi.Snapshot) error {
 		}
 		switch t.Kind {
 		case pluginapi.TermRequire:
-			p.Require = append(p.Require, policy.Rule{Shards: only, Nodes: matches})
+			p.Require = append(p.Require, policy.Rule{Shards: only, Nodes: matches, Name: t.Name})
 		case pluginapi.TermLimit:
-			p.Limit = append(p.Limit, policy.Limit{Of: t.Of, Shards: only, Most: figure})
+			p.Limit = append(p.Limit, policy.Limit{Of: t.Of, Shards: only, Most: figure, Name: t.Name})
 		case pluginapi.TermPrefer:
-			p.Prefer = append(p.Prefer, policy.Rule{Shards: only, Nodes: matches})
+			p.Prefer = append(p.Prefer, policy.Rule{Shards: only, Nodes: matches, Name: t.Name})
 		case pluginapi.TermBalance:
 			p.Balance = append(p.Balance, policy.Load{Of: t.Of, Capacity: figure})
 		case pluginapi.TermShare:

@@ -20,19 +20,25 @@ pub const BYTES: &str = "#bytes";
 const MAX_LOADS: usize = 4;
 const MAX_RULES: usize = 14;
 
-type OfNode<T> = Box<dyn Fn(&Node) -> T>;
+type OfNode = Box<dyn Fn(&Node) -> u64>;
 type Shards = Option<Box<dyn Fn(u32) -> bool>>;
 type Price = Box<dyn Fn(&Snapshot, u32, u32) -> u64>;
+
+/// One rule, limit, load or share, with the keys of `drover_terms`.
+struct Term {
+    kind: &'static str,
+    name: &'static str,
+    of: &'static str,
+    percent: u64,
+    shards: Shards,
+    figure: OfNode,
+}
 
 /// States where shards belong. `require` outranks `limit`, which outranks `prefer`, which outranks `balance`.
 #[derive(Default)]
 pub struct Policy {
     name: &'static str,
-    require: Vec<(Shards, OfNode<bool>)>,
-    limit: Vec<(&'static str, Shards, OfNode<u64>)>,
-    prefer: Vec<(Shards, OfNode<bool>)>,
-    balance: Vec<(&'static str, OfNode<u64>)>,
-    share: Vec<(u64, OfNode<bool>)>,
+    terms: Vec<Term>,
     price: Option<Price>,
     budget: u64,
     tolerance: u64,
@@ -44,45 +50,41 @@ impl Policy {
         Policy { name, ..Policy::default() }
     }
 
-    /// Names the nodes that all shards must use, even if they then have no owner. It binds no standby or failover.
-    pub fn require(mut self, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
-        self.require.push((None, Box::new(nodes)));
-        self
+    /// Names the nodes that all shards must use, even if they then have no owner. A type with standbys refuses it.
+    pub fn require(self, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
+        self.with("require", "", 0, None, one_if(nodes))
     }
 
     /// Is [`Policy::require`] for some shards.
-    pub fn require_for(
-        mut self, shards: impl Fn(u32) -> bool + 'static, nodes: impl Fn(&Node) -> bool + 'static,
-    ) -> Self {
-        self.require.push((Some(Box::new(shards)), Box::new(nodes)));
-        self
+    pub fn require_for(self, shards: impl Fn(u32) -> bool + 'static, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
+        self.with("require", "", 0, Some(Box::new(shards)), one_if(nodes))
     }
 
     /// Sets the most of a load that a node may hold. An earlier limit matters more.
-    pub fn limit(mut self, of: &'static str, most: impl Fn(&Node) -> u64 + 'static) -> Self {
-        self.limit.push((of, None, Box::new(most)));
-        self
+    pub fn limit(self, of: &'static str, most: impl Fn(&Node) -> u64 + 'static) -> Self {
+        self.with("limit", of, 0, None, Box::new(most))
     }
 
     /// Is [`Policy::limit`] where only some shards count.
     pub fn limit_for(
-        mut self, shards: impl Fn(u32) -> bool + 'static, of: &'static str, most: impl Fn(&Node) -> u64 + 'static,
+        self, shards: impl Fn(u32) -> bool + 'static, of: &'static str, most: impl Fn(&Node) -> u64 + 'static,
     ) -> Self {
-        self.limit.push((of, Some(Box::new(shards)), Box::new(most)));
-        self
+        self.with("limit", of, 0, Some(Box::new(shards)), Box::new(most))
     }
 
     /// Names the nodes to use while they have room. An earlier preference matters more.
-    pub fn prefer(mut self, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
-        self.prefer.push((None, Box::new(nodes)));
-        self
+    pub fn prefer(self, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
+        self.with("prefer", "", 0, None, one_if(nodes))
     }
 
     /// Is [`Policy::prefer`] for some shards.
-    pub fn prefer_for(
-        mut self, shards: impl Fn(u32) -> bool + 'static, nodes: impl Fn(&Node) -> bool + 'static,
-    ) -> Self {
-        self.prefer.push((Some(Box::new(shards)), Box::new(nodes)));
+    pub fn prefer_for(self, shards: impl Fn(u32) -> bool + 'static, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
+        self.with("prefer", "", 0, Some(Box::new(shards)), one_if(nodes))
+    }
+
+    /// Names the rule or limit before this call, for the reasons of moves and waits.
+    pub fn named(mut self, name: &'static str) -> Self {
+        self.terms.last_mut().expect("named follows a rule or a limit").name = name;
         self
     }
 
@@ -92,15 +94,13 @@ impl Policy {
     }
 
     /// Evens out a load by a capacity in any unit.
-    pub fn balance_by(mut self, of: &'static str, capacity: impl Fn(&Node) -> u64 + 'static) -> Self {
-        self.balance.push((of, Box::new(capacity)));
-        self
+    pub fn balance_by(self, of: &'static str, capacity: impl Fn(&Node) -> u64 + 'static) -> Self {
+        self.with("balance", of, 0, None, Box::new(capacity))
     }
 
     /// Gives some nodes together a fixed percentage of each load. The other nodes divide the rest.
-    pub fn share(mut self, percent: u64, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
-        self.share.push((percent, Box::new(nodes)));
-        self
+    pub fn share(self, percent: u64, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
+        self.with("share", "", percent, None, one_if(nodes))
     }
 
     /// Sets the cost of moving a shard to a node. The default is 1.
@@ -118,16 +118,24 @@ impl Policy {
         Policy { tolerance, ..self }
     }
 
+    fn with(mut self, kind: &'static str, of: &'static str, percent: u64, shards: Shards, figure: OfNode) -> Self {
+        self.terms.push(Term { kind, name: "", of, percent, shards, figure });
+        self
+    }
+
+    fn all(&self, kind: &'static str) -> impl Iterator<Item = &Term> {
+        self.terms.iter().filter(move |t| t.kind == kind)
+    }
+
     fn validate(&self) -> Result<(), Error> {
-        let loads = self.balance.len().max(self.limit.len()).max(self.share.len());
-        let misspelt = |of: &str| of.starts_with('#') && ![SHARDS, TRAFFIC, BYTES].contains(&of);
-        if loads > MAX_LOADS || self.require.len().max(self.prefer.len()) > MAX_RULES {
+        let exceeds = |kinds: &[&'static str], most| kinds.iter().any(|kind| self.all(kind).count() > most);
+        if exceeds(&["balance", "limit", "share"], MAX_LOADS) || exceeds(&["require", "prefer"], MAX_RULES) {
             Err("policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind")
-        } else if self.balance.iter().any(|l| l.0.is_empty()) || self.limit.iter().any(|l| l.0.is_empty()) {
+        } else if self.all("balance").chain(self.all("limit")).any(|t| t.of.is_empty()) {
             Err("policy: a load or a limit needs a name")
-        } else if self.balance.iter().any(|l| misspelt(l.0)) || self.limit.iter().any(|l| misspelt(l.0)) {
+        } else if self.terms.iter().any(|t| t.of.starts_with('#') && ![SHARDS, TRAFFIC, BYTES].contains(&t.of)) {
             Err("policy: want the constant for shards, traffic or bytes, or a metric's name without #")
-        } else if self.share.iter().map(|s| s.0.min(101)).sum::<u64>() > 100 {
+        } else if self.terms.iter().map(|t| t.percent.min(101)).sum::<u64>() > 100 {
             Err("policy: the shares add up to more than 100 percent")
         } else if self.tolerance > 50 {
             Err("policy: want a tolerance of at most 50 percent")
@@ -135,6 +143,10 @@ impl Policy {
             Ok(())
         }
     }
+}
+
+fn one_if(matches: impl Fn(&Node) -> bool + 'static) -> OfNode {
+    Box::new(move |node| matches(node) as u64)
 }
 
 /// Reads `[type.config]` of node.toml. Each key that a policy reads appears in the strategy's description, and a value
@@ -217,7 +229,7 @@ pub fn answer_describe(source: Source) -> u64 {
     settings.note(ConfigKey { key: "max_moves_share", default: Value::Float(1.0), help }, None);
     let policy = source(&mut settings);
     let (small, large) = (Node { weight: 100, ..Node::empty() }, Node { weight: 1000, ..Node::empty() });
-    let ignores = !policy.balance.is_empty() && policy.balance.iter().all(|l| l.1(&small) == l.1(&large));
+    let ignores = policy.all("balance").map(|t| (t.figure)(&small) == (t.figure)(&large)).min() == Some(true);
     let name = if policy.name.is_empty() { "policy" } else { policy.name };
     output::described(Description { name, version: "1", summary: "", config: settings.keys.leak() }, ignores)
 }

@@ -1,6 +1,6 @@
 //! The terms of a policy, evaluated for a snapshot.
 
-use super::{read, Policy, Shards, Source};
+use super::{read, Policy, Source};
 use crate::{
     filled,
     output::{answer, Writer},
@@ -34,25 +34,21 @@ fn write(p: &Policy, s: &Snapshot) -> Writer {
     w.number("tolerance", p.tolerance);
     w.flag("priced", p.price.is_some());
     w.text("terms");
-    w.head(ARRAY, (p.require.len() + p.limit.len() + p.prefer.len() + p.balance.len() + p.share.len()) as u64);
-    let mut term = |kind: &str, of: &str, percent: u64, shards: &Shards, figure: &dyn Fn(&Node) -> u64| {
-        w.head(MAP, 4 + shards.is_some() as u64);
-        w.string("kind", kind);
-        w.string("of", of);
-        w.number("percent", percent);
+    w.head(ARRAY, p.terms.len() as u64);
+    for t in ["require", "limit", "prefer", "balance", "share"].into_iter().flat_map(|kind| p.all(kind)) {
+        w.head(MAP, 5 + t.shards.is_some() as u64);
+        w.string("kind", t.kind);
+        w.string("name", t.name);
+        w.string("of", t.of);
+        w.number("percent", t.percent);
         w.text("nodes");
         w.head(TAG, U64S);
-        w.bytes(figures(s, kind == "require", figure));
-        if let Some(only) = shards {
+        w.bytes(figures(s, t.kind == "require", &t.figure));
+        if let Some(only) = &t.shards {
             w.text("shards");
             w.bytes(selection(s, only));
         }
-    };
-    p.require.iter().for_each(|(shards, nodes)| term("require", "", 0, shards, &|n| nodes(n) as u64));
-    p.limit.iter().for_each(|(of, shards, most)| term("limit", of, 0, shards, most));
-    p.prefer.iter().for_each(|(shards, nodes)| term("prefer", "", 0, shards, &|n| nodes(n) as u64));
-    p.balance.iter().for_each(|(of, capacity)| term("balance", of, 0, &None, capacity));
-    p.share.iter().for_each(|(percent, nodes)| term("share", "", *percent, &None, &|n| nodes(n) as u64));
+    }
     w
 }
 

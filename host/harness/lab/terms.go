@@ -1,0 +1,67 @@
+package lab
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// Terms returns the terms of a policy for a cluster. It returns nil for another strategy, or if the call fails.
+func (s *Strategy) Terms(ctx context.Context, c *Cluster) *pluginapi.Terms {
+	in, err := c.Snapshot()
+	if err != nil {
+		return nil
+	}
+	h, err := s.ready(ctx, way{s.by.Engine, string(in.Config)})
+	if err != nil {
+		return nil
+	}
+	terms, _ := h.Terms(ctx, in)
+	return terms
+}
+
+// RequireError is a decision of a policy that gives a shard to a node which its own terms forbid.
+type RequireError struct {
+	Shard      uint32
+	Node, Rule string
+}
+
+// Error names the shard, the node and the rule.
+func (e *RequireError) Error() string {
+	return fmt.Sprintf("it gives shard %d to node %s, which %s forbids", e.Shard, e.Node, e.Rule)
+}
+
+// obeysTerms returns a *RequireError if a decision breaks a Require. A pin is not the policy's choice.
+func (s *Strategy) obeysTerms(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot, shards []uint32,
+	r *host.Result) error {
+	_, exempt := s.withoutRequire.Load(h)
+	if exempt || len(r.Plan.Moves)+len(r.Homes.Nodes) == 0 {
+		return nil
+	}
+	terms, err := h.Terms(ctx, in)
+	if err != nil { // only a timeout fails the terms of an input for which there is a decision
+		return nil
+	}
+	isRequire := func(t pluginapi.Term) bool { return t.Kind == pluginapi.TermRequire }
+	if terms == nil || !slices.ContainsFunc(terms.List, isRequire) {
+		s.withoutRequire.Store(h, true)
+		return nil
+	}
+	moves := slices.Clone(r.Plan.Moves)
+	for i, node := range r.Homes.Nodes {
+		moves = append(moves, pluginapi.Move{Shard: shards[i], Target: node})
+	}
+	for _, m := range moves {
+		if m.Target == pluginapi.NoTarget {
+			continue
+		}
+		rule := terms.Forbidding(m.Shard, m.Target)
+		if rule != "" && in.PinnedTo(m.Shard) != m.Target {
+			return &RequireError{m.Shard, in.Nodes[m.Target].Name, rule}
+		}
+	}
+	return nil
+}

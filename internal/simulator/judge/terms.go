@@ -1,0 +1,197 @@
+package judge
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// A policy's goal comes from the same library as its decisions. So the judge reads the terms as well, and checks
+// Require by them: no shard arrives on a forbidden node, none stays there if it could leave, and one may wait only
+// while no candidate is permitted.
+
+// policyState is what the judge knows of a strategy's terms.
+type policyState struct {
+	asked    *host.Strategy // that the next three fields describe
+	isPolicy bool
+	requires bool
+	limits   []string            // the loads of its limits
+	previous *pluginapi.Snapshot // the last placement that was checked; events do not reset it
+	pinned   map[uint32]bool     // at any time in this phase
+}
+
+// Start tells the judge of the placement before the first event, so that a failover in the first round is checked too.
+func (j *Judge) Start(in *pluginapi.Snapshot) { j.previous = in }
+
+// askTerms returns the terms for the last input, or nil. A module whose terms fail also fails its decisions.
+func (j *Judge) askTerms() *pluginapi.Terms {
+	if j.Strategy == nil || j.asked == j.Strategy && !j.requires {
+		return nil
+	}
+	terms, err := j.Strategy.Terms(j.Context, j.Subject.input(j.input))
+	if err != nil {
+		return nil
+	}
+	j.asked, j.isPolicy, j.requires, j.limits = j.Strategy, terms != nil, false, nil
+	for i := 0; terms != nil && i < len(terms.List); i++ {
+		t := &terms.List[i]
+		j.requires = j.requires || t.Kind == pluginapi.TermRequire
+		if t.Kind == pluginapi.TermLimit {
+			j.limits = append(j.limits, t.Of)
+		}
+	}
+	return terms
+}
+
+// followOwners finds a shard that has come to a forbidden node since the last call, by any path but a pin.
+func (j *Judge) followOwners() {
+	if j.asked != j.Strategy {
+		j.askTerms()
+	}
+	was, in := j.previous, j.input
+	j.previous = in
+	if !j.requires || was == nil || len(was.Owners) != len(in.Owners) {
+		return
+	}
+	if j.pinned == nil {
+		j.pinned = map[uint32]bool{}
+	}
+	for _, pin := range slices.Concat(was.Pinned, in.Pinned) {
+		j.pinned[pin.Shard] = true
+	}
+	var arrived []uint32
+	before, after := destinations(was), destinations(in)
+	for i, n := range after {
+		stays := before[i] != pluginapi.NoOwner && n != pluginapi.NoOwner && was.Nodes[before[i]].Name == in.Nodes[n].Name
+		if n != pluginapi.NoOwner && !stays && !j.pinned[uint32(i)] {
+			arrived = append(arrived, uint32(i))
+		}
+	}
+	if arrived == nil {
+		return
+	}
+	terms := j.askTerms()
+	for k := 0; terms != nil && k < len(arrived); k++ {
+		shard, n := arrived[k], int(after[arrived[k]])
+		rule := terms.Forbidding(shard, n)
+		if rule == "" {
+			continue
+		}
+		detail := fmt.Sprintf("shard %d goes to node %s, which %s forbids", shard, in.Nodes[n].Name, rule)
+		if was.Standby != nil {
+			detail += ": standbys ignore Require, so a cluster refuses this policy for a type that has them"
+		}
+		j.report(finding.GoalMissed, detail)
+		return
+	}
+}
+
+// destinations returns each shard's owner, or the target of its handoff.
+func destinations(in *pluginapi.Snapshot) []uint32 {
+	nodes := slices.Clone(in.Owners)
+	for _, b := range in.Busy {
+		if b.Target != pluginapi.NoTarget {
+			nodes[b.Shard] = uint32(b.Target)
+		}
+	}
+	return nodes
+}
+
+// permissions says which shards some candidate may take. Shards that the same rules select have the same answer.
+type permissions struct {
+	in    *pluginapi.Snapshot
+	terms *pluginapi.Terms
+	known map[uint64]bool // by a bit for each requirement that selects the shard
+}
+
+// permissions returns nil unless the strategy is a policy with Require.
+func (j *Judge) permissions() *permissions {
+	terms := j.askTerms()
+	if terms == nil || !j.requires {
+		return nil
+	}
+	return &permissions{j.input, terms, map[uint64]bool{}}
+}
+
+func (p *permissions) hasCandidate(shard uint32) bool {
+	var rules uint64
+	for i := range p.terms.List {
+		if t := &p.terms.List[i]; t.Kind == pluginapi.TermRequire && t.Selects(shard) {
+			rules |= 1 << i
+		}
+	}
+	has, known := p.known[rules]
+	if !known {
+		has = slices.ContainsFunc(p.in.Candidates, func(n int) bool { return p.terms.Forbidding(shard, n) == "" })
+		p.known[rules] = has
+	}
+	return has
+}
+
+// misplaced returns the movable shards on forbidden nodes: those that could leave, and those that have nowhere to go.
+func (p *permissions) misplaced() (free, stranded []uint32) {
+	placement := p.in.Placement()
+	for i, owner := range p.in.Owners {
+		switch shard := uint32(i); {
+		case owner == pluginapi.NoOwner || !placement.Movable(shard) || p.terms.Forbidding(shard, int(owner)) == "":
+		case p.hasCandidate(shard):
+			free = append(free, shard)
+		default:
+			stranded = append(stranded, shard)
+		}
+	}
+	return free, stranded
+}
+
+// neglected describes a shard that stays on a forbidden node although it could leave, or returns "". p may be nil.
+func (p *permissions) neglected() string {
+	if p == nil {
+		return ""
+	}
+	free, _ := p.misplaced()
+	if len(free) == 0 {
+		return ""
+	}
+	owner := p.in.OwnerOf(free[0])
+	return fmt.Sprintf("shard %d stays on node %s, which %s forbids, although a candidate is permitted", free[0],
+		p.in.Nodes[owner].Name, p.terms.Forbidding(free[0], owner))
+}
+
+// allocatedBlindly reports whether a policy has placed shards by their number, because a limit had no figures yet.
+func (j *Judge) allocatedBlindly() bool {
+	return j.initial != nil && slices.ContainsFunc(j.limits, func(of string) bool {
+		values := j.initial.Load.Metric(of)
+		if of == trafficName {
+			values = j.initial.Load.RateSlow
+		}
+		return slices.Contains(j.further, of) &&
+			!slices.ContainsFunc(values, func(v uint32) bool { return v != pluginapi.UnknownLoad })
+	})
+}
+
+const stableTerms = "terms that depend only on the configuration, a shard's number and a node's labels"
+
+// expectedOfPolicy has what the author of a policy can change. The search makes its decisions.
+var expectedOfPolicy = map[finding.Name]string{
+	finding.FailedCall:     "functions that answer for any node, even one without tags, and enough `fuel` for this size",
+	finding.Unallocated:    "a Require that some node meets: check its roles, tags and zones",
+	finding.NeverSettles:   stableTerms + ", and a Tolerance above the noise of the load",
+	finding.NeedlessMoves:  stableTerms + ", and a Tolerance above the noise of the load",
+	finding.GoalMissed:     stableTerms + "; with Require, a type without standbys",
+	finding.UnusedNode:     "a Capacity that fits each node, and a Budget and max_moves that let shards move",
+	finding.OverloadedNode: "a Capacity that fits each node, and a Budget and max_moves that let shards move",
+}
+
+// Expected says what a strategy without a finding does, or what such a policy states.
+func Expected(name finding.Name, isPolicy bool) string {
+	switch {
+	case !isPolicy:
+		return name.Expected()
+	case expectedOfPolicy[name] != "":
+		return expectedOfPolicy[name]
+	}
+	return stableTerms
+}

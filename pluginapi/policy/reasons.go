@@ -1,0 +1,63 @@
+package policy
+
+import (
+	"math/bits"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// explain says why a shard with a breach should leave its node. kept are the rules that it breaks at its target too.
+func (t *state) explain(shard, breach, kept uint32) string {
+	switch mended := breach &^ kept; {
+	case breach >= required:
+		i := bits.TrailingZeros32(t.brokenRules(shard, int(t.at[shard])) / required)
+		return "its node breaks " + pluginapi.TermRequire.Label(t.Require[i].Name, i)
+	case breach >= overLimit:
+		worst, _, _ := t.ceiling(breach, int(t.at[shard]))
+		i := maxLoads - 1 - bits.TrailingZeros32(worst)%maxLoads
+		return "its node is over " + pluginapi.TermLimit.Label(t.Limit[i].Name, i)
+	case mended > noShare:
+		i := bits.LeadingZeros32(mended) - bits.LeadingZeros32(overLimit) - 1
+		return "another node meets " + pluginapi.TermPrefer.Label(t.Prefer[i].Name, i)
+	case breach > 0:
+		return "its node has no share"
+	}
+	return "balance"
+}
+
+// explainWait names the first requirement among some rules that leaves no candidate, or returns "".
+func (t *state) explainWait(rules uint32) string {
+	for i := 0; i < len(t.Require) && len(t.kinds) > 0; i++ {
+		bit := required << i
+		if rules&bit == 0 || t.isPlaceable(rules&(bit<<1-1)) {
+			continue
+		}
+		reason := "no candidate meets " + pluginapi.TermRequire.Label(t.Require[i].Name, i)
+		if t.isPlaceable(bit) {
+			reason += " and the earlier rules"
+		}
+		return reason
+	}
+	return ""
+}
+
+// explainWaits gives a reason to each shard that Require leaves without an owner. order has indexes of shards, and
+// those with the same rules are neighbours in it.
+func (t *state) explainWaits(homes *pluginapi.Homes, shards []uint32, order []int) {
+	rules, reason := uint32(0), ""
+	for _, i := range order {
+		if homes.Nodes[i] != pluginapi.NoTarget {
+			continue
+		}
+		if own := t.rulesOf(shards[i]) &^ (required - 1); own != rules {
+			rules, reason = own, t.explainWait(own)
+		}
+		if reason == "" {
+			continue
+		}
+		if homes.Reasons == nil {
+			homes.Reasons = make([]string, len(shards))
+		}
+		homes.Reasons[i] = reason
+	}
+}
