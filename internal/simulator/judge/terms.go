@@ -20,7 +20,7 @@ type policyState struct {
 	requires bool
 	limits   []string            // the loads of its limits
 	previous *pluginapi.Snapshot // the last placement that was checked; events do not reset it
-	pinned   map[uint32]bool     // at any time in this phase
+	excused  map[uint32]bool     // shards that have been pinned in this phase, or have waited for their state
 }
 
 // Start tells the judge of the placement before the first event, so that a failover in the first round is checked too.
@@ -46,7 +46,8 @@ func (j *Judge) askTerms() *pluginapi.Terms {
 	return terms
 }
 
-// followOwners finds a shard that has come to a forbidden node since the last call, by any path but a pin.
+// followOwners finds a shard that has come to a forbidden node since the last call. It may follow a pin, or return to
+// the node that has its state.
 func (j *Judge) followOwners() {
 	if j.asked != j.Strategy {
 		j.askTerms()
@@ -56,17 +57,20 @@ func (j *Judge) followOwners() {
 	if !j.requires || was == nil || len(was.Owners) != len(in.Owners) {
 		return
 	}
-	if j.pinned == nil {
-		j.pinned = map[uint32]bool{}
+	if j.excused == nil {
+		j.excused = map[uint32]bool{}
 	}
 	for _, pin := range slices.Concat(was.Pinned, in.Pinned) {
-		j.pinned[pin.Shard] = true
+		j.excused[pin.Shard] = true
+	}
+	for _, shard := range was.Waiting {
+		j.excused[shard] = true
 	}
 	var arrived []uint32
 	before, after := destinations(was), destinations(in)
 	for i, n := range after {
 		stays := before[i] != pluginapi.NoOwner && n != pluginapi.NoOwner && was.Nodes[before[i]].Name == in.Nodes[n].Name
-		if n != pluginapi.NoOwner && !stays && !j.pinned[uint32(i)] {
+		if n != pluginapi.NoOwner && !stays && !j.excused[uint32(i)] {
 			arrived = append(arrived, uint32(i))
 		}
 	}

@@ -298,3 +298,26 @@ func TestTheSearchFindsABrokenRequire(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, results)
 }
+
+// labelled has a Require that most generated nodes fail, and a limit whose figures come after the first allocation.
+type labelled struct{ policy.Strategy[labelled] }
+
+func (labelled) Policy(*policy.Config) policy.Policy {
+	gpu := func(n *pluginapi.Node) bool { return n.HasRole("gpu") }
+	return policy.Policy{
+		Require: []policy.Rule{{Shards: func(s uint32) bool { return s < 2 }, Nodes: gpu}},
+		Limit:   []policy.Limit{{Of: "mem", Most: policy.Each(1000)}}, Balance: []policy.Load{{Of: "cost"}},
+	}
+}
+
+// In the history of seed 6, a shard begins on a forbidden node, and returns to it after a restart.
+func TestARequireThatTheFirstPlacementBreaksIsNoFinding(t *testing.T) {
+	scenarios, err := scenario.Load("../../../plugins-examples/project/all/scenarios/strategy.toml")
+	require.NoError(t, err)
+	o := Options{Seed: 1, Histories: cmp.Or(*policySeeds, 6), Scenarios: scenarios, MaxShards: 400}
+	results, err := Run(t.Context(), lab.Native("labelled", labelled{}), o)
+	require.NoError(t, err)
+	for _, r := range results {
+		t.Error(r)
+	}
+}
