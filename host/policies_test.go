@@ -237,6 +237,13 @@ func TestPoliciesFitTheDefaultFuel(t *testing.T) {
 			}
 			require.NoError(t, s.Close(t.Context()))
 		}
+		config := policyConfig(t, map[string]any{"policy": "rooms"})
+		s, err := runtimeFor(t, host.Compiler).Load(t.Context(), wasm, host.Limits{Budget: time.Minute}, config)
+		require.NoError(t, err)
+		in := realCluster(4096, 4096/11) // without its metrics, so the limit divides the shards
+		t.Logf("rooms, without figures: %d%% of the fuel, and %d%% to allocate",
+			fuelPercent(t, s, pluginapi.OpRebalance, in, nil), fuelPercent(t, s, pluginapi.OpAllocate, in, orphan(in)))
+		require.NoError(t, s.Close(t.Context()))
 	})
 }
 

@@ -104,11 +104,12 @@ func TestReasonsNameTheTerm(t *testing.T) {
 	}
 	only := func(shard uint32) func(uint32) bool { return func(s uint32) bool { return s == shard } }
 	p := Policy{Require: []Rule{
-		{Nodes: second}, {Name: "gpu", Shards: only(1), Nodes: nowhere}, {Shards: only(2), Nodes: firstNodes(1)[0].Nodes},
+		{Nodes: second}, {Name: "gpu", Shards: only(1), Nodes: nowhere},
+		{Shards: only(2), Nodes: firstNodes(1)[0].Nodes},
 	}}
 	shards := []uint32{0, 1, 2}
-	assert.Equal(t, []string{"", `no candidate meets Require "gpu"`, "no candidate meets Require 3 and the earlier rules"},
-		newSearch(&p, holding(times(3, 1), 0, 0), shards...).allocate(shards).Reasons)
+	want := []string{"", `no candidate meets Require "gpu"`, "no candidate meets Require 3 and the earlier rules"}
+	assert.Equal(t, want, newSearch(&p, holding(times(3, 1), 0, 0), shards...).allocate(shards).Reasons)
 
 	p.Require[0].Name = strings.Repeat("x", maxName)
 	require.NoError(t, p.validate())

@@ -342,8 +342,8 @@ func isTemporary(in *pluginapi.Snapshot) bool {
 	})
 }
 
-// unallocated describes shards that lack an owner for no good reason. permitted is nil except for a policy with Require,
-// whose shards may always wait for a permitted node. It may not replace a strategy if running shards then have none.
+// unallocated describes shards that lack an owner for no good reason. permitted is nil except for a policy with
+// Require. Its shards may wait for a permitted node, but it may not replace a strategy if running ones then have none.
 func (j *Judge) unallocated(goal *pluginapi.Goal, permitted *permissions) string {
 	in, excused := j.input, []uint32(nil)
 	if goal != nil && !j.Replaces { // a new strategy must find owners in the cluster as it is

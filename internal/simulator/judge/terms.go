@@ -69,8 +69,10 @@ func (j *Judge) followOwners() {
 	var arrived []uint32
 	before, after := destinations(was), destinations(in)
 	for i, n := range after {
-		stays := before[i] != pluginapi.NoOwner && n != pluginapi.NoOwner && was.Nodes[before[i]].Name == in.Nodes[n].Name
-		if n != pluginapi.NoOwner && !stays && !j.excused[uint32(i)] {
+		if n == pluginapi.NoOwner || j.excused[uint32(i)] {
+			continue
+		}
+		if before[i] == pluginapi.NoOwner || was.Nodes[before[i]].Name != in.Nodes[n].Name {
 			arrived = append(arrived, uint32(i))
 		}
 	}

@@ -278,7 +278,8 @@ func TestScenariosHoldAPolicyToItsTerms(t *testing.T) {
 	require.Regexp(t, `(?s)goes to node c, which Require "eu" forbids.*a type without standbys`,
 		failure(onlyAB{}, crash+"standby = ['c', 'c']"))
 	for _, op := range []string{"allocate", "play"} {
-		require.Contains(t, failure(careless{}, "shards = 4\nexpect.homeless = 0\nop = '"+op+"'"), `Require "eu" forbids`)
+		text := "shards = 4\nexpect.homeless = 0\nop = '" + op + "'"
+		require.Contains(t, failure(careless{}, text), `Require "eu" forbids`)
 	}
 }
 
@@ -314,7 +315,7 @@ func (labelled) Policy(*policy.Config) policy.Policy {
 func TestARequireThatTheFirstPlacementBreaksIsNoFinding(t *testing.T) {
 	scenarios, err := scenario.Load("../../../plugins-examples/project/all/scenarios/strategy.toml")
 	require.NoError(t, err)
-	o := Options{Seed: 1, Histories: cmp.Or(*policySeeds, 6), Scenarios: scenarios, MaxShards: 400}
+	o := Options{Seed: 1, Histories: 6, Scenarios: scenarios}
 	results, err := Run(t.Context(), lab.Native("labelled", labelled{}), o)
 	require.NoError(t, err)
 	for _, r := range results {
