@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -78,8 +80,8 @@ func testSwapWhoseModuleCannotBeStored(t *testing.T) {
 	assert.Contains(t, problem.Hint, "node a can write to its data_dir")
 }
 
-// Where a module can't be had, hash gives homes and nothing moves. The strategy stays in force, and decides as soon as
-// the module is there.
+// A module that no leader has read may have a Require, so shards wait while it can't be had. The strategy stays in
+// force, and decides as soon as the module is there.
 func TestModuleThatComesLate(t *testing.T) { bubble.Test(t, testModuleThatComesLate) }
 
 func testModuleThatComesLate(t *testing.T) {
@@ -90,7 +92,6 @@ func testModuleThatComesLate(t *testing.T) {
 	c.Types[0].Strategy, c.Types[0].MaxFailures = fmt.Sprintf("sha256:%x", sha256.Sum256(wasm)), 1
 	a := f.start(c)
 	f.settled()
-	a.add(t, accountOn(3), 1)
 	is := func(state spec.StrategyState) func() bool {
 		return func() bool {
 			v, err := a.admin.Strategies(t.Context())
@@ -99,14 +100,17 @@ func testModuleThatComesLate(t *testing.T) {
 		}
 	}
 	require.Eventually(t, is(spec.StrategyMissing), patience, poll)
-	e, err := a.admin.Explain(t.Context(), "ledger", 3)
-	require.NoError(t, err)
-	assert.Equal(t, "missing", e.Verdict)
+	var served sync.WaitGroup
+	served.Go(func() { a.add(t, accountOn(3), 1) })
+	require.Eventually(t, func() bool {
+		e, err := a.admin.Explain(t.Context(), "ledger", 3)
+		return err == nil && strings.Contains(e.Blocked, "has yet to read")
+	}, patience, poll)
 	_, err = a.modules.Put(wasm)
 	require.NoError(t, err)
 	require.Eventually(t, is(spec.StrategyActive), patience, poll)
-	a.add(t, accountOn(4), 1)
-	e, err = a.admin.Explain(t.Context(), "ledger", 4)
+	served.Wait()
+	e, err := a.admin.Explain(t.Context(), "ledger", 3)
 	require.NoError(t, err)
 	assert.Equal(t, "ok", e.Verdict)
 	assert.Equal(t, c.Types[0].Strategy, e.Digest)

@@ -6,6 +6,9 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -34,22 +37,50 @@ func (e *RequireError) Error() string {
 	return fmt.Sprintf("it gives shard %d to node %s, which %s forbids", e.Shard, e.Node, e.Rule)
 }
 
+// rules returns a strategy's terms as the coordinator takes them, or nil if the call fails.
+func (s *Strategy) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+	_, exempt := s.withoutRequire.Load(h)
+	if !exempt {
+		terms, err := h.Terms(ctx, in)
+		if err != nil {
+			return nil
+		}
+		isOther := func(t pluginapi.Term) bool { return t.Kind != pluginapi.TermRequire }
+		if terms != nil {
+			terms.List = slices.DeleteFunc(terms.List, isOther)
+		}
+		if terms != nil && len(terms.List) > 0 {
+			return &scheduler.Terms{Status: protocol.RequirePresent, Require: terms.List}
+		}
+		s.withoutRequire.Store(h, true)
+	}
+	return &scheduler.Terms{Status: protocol.RequireAbsent}
+}
+
+// ReadTerms implements model.TermsReader. A strategy that cannot be loaded is reported by its first call.
+func (p *modelRun) ReadTerms(ask coordinator.AskTerms) (coordinator.TermsAnswered, error) {
+	w := p.worlds[typeIndex(ask.Type)]
+	reply := coordinator.TermsAnswered{Ask: ask.Ask, Terms: &scheduler.Terms{Status: protocol.RequireAbsent}}
+	in := *ask.Input
+	in.Type, in.Config = w.c.s.Type, w.c.s.Config
+	h, err := w.s.ready(p.ctx, way{w.s.by.Engine, string(in.Config)})
+	if err == nil {
+		reply.Terms = w.s.rules(p.ctx, h, &in)
+	}
+	return reply, p.ctx.Err()
+}
+
 // obeysTerms returns a *RequireError if a decision breaks a Require. A pin is not the policy's choice.
 func (s *Strategy) obeysTerms(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot, shards []uint32,
 	r *host.Result) error {
-	_, exempt := s.withoutRequire.Load(h)
-	if exempt || len(r.Plan.Moves)+len(r.Homes.Nodes) == 0 {
+	if len(r.Plan.Moves)+len(r.Homes.Nodes) == 0 {
 		return nil
 	}
-	terms, err := h.Terms(ctx, in)
-	if err != nil { // only a timeout fails the terms of an input for which there is a decision
+	rules := s.rules(ctx, h, in)
+	if rules == nil { // only a timeout fails the terms of an input for which there is a decision
 		return nil
 	}
-	isRequire := func(t pluginapi.Term) bool { return t.Kind == pluginapi.TermRequire }
-	if terms == nil || !slices.ContainsFunc(terms.List, isRequire) {
-		s.withoutRequire.Store(h, true)
-		return nil
-	}
+	terms := pluginapi.Terms{List: rules.Require}
 	moves := slices.Clone(r.Plan.Moves)
 	for i, node := range r.Homes.Nodes {
 		moves = append(moves, pluginapi.Move{Shard: shards[i], Target: node})
