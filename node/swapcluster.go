@@ -44,6 +44,11 @@ func (c *swapCluster) Registered() bool {
 
 func (c *swapCluster) Activated() bool { return c.data.Activated() }
 
+func (c *swapCluster) Version() uint8 {
+	_, version := c.data.Following()
+	return version
+}
+
 func (c *swapCluster) Filed(ev session.StrategyFiled) { c.data.StrategyFiled(ev) }
 
 func (c *swapCluster) AskLeader(ctx context.Context, method string, body []byte) ([]byte, error) {

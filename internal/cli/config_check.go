@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/pki"
 	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -100,6 +101,16 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 					refuse(text)
 				}
 			}
+			if rep.OK {
+				odd, wrong := checkTerms(ctx, rt, c, t)
+				for _, text := range odd {
+					warnings = append(warnings, fmt.Sprintf("%s: %q: %s", key, t.Strategy, text))
+				}
+				for _, text := range wrong {
+					refuse(fmt.Sprintf("%q: %s", t.Strategy, text))
+					hint = "docs/strategies/deploying.md says what a policy needs of its type"
+				}
+			}
 		}
 		return nil
 	})
@@ -107,6 +118,26 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 		err = command.UsageError(&refused, hint)
 	}
 	return warnings, err
+}
+
+// checkTerms compares a policy with its type. Standbys only warn if this node has stored the type, as it would start.
+func checkTerms(ctx context.Context, rt *host.Runtime, c *config.Config, t config.Type) (warnings, refused []string) {
+	d, err := strategy.DeclaredByType(ctx, rt, c, t)
+	if err != nil {
+		return []string{"cannot read the terms of the policy: " + err.Error()}, nil
+	}
+	if lack := swap.UndeclaredMetrics(t, d); lack != nil {
+		refused = append(refused, lack.Detail+"; "+lack.Hint)
+	}
+	if len(d.Require) == 0 || !config.HasStandbys(t) {
+		return nil, refused
+	}
+	why := swap.RequireWithStandbys(sharding.TypeName(t.Name))
+	kind, err := datadir.KindIn(c.DataDir, sharding.TypeName(t.Name))
+	if err == nil && kind != "" {
+		return []string{why.Detail + "; " + why.Hint}, refused
+	}
+	return nil, append(refused, why.Detail+"; "+why.Hint)
 }
 
 // checkPersistence warns of the types that are embedded by default, if this node has run without storing them. Its

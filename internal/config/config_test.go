@@ -101,7 +101,6 @@ func TestSample(t *testing.T) {
 	router, routee := DefaultRouter(), DefaultRoutee()
 	router.Name, router.Path, routee.Path = "echo", "/user/echo", "/user/echo"
 	want.Routers, want.Routees = []Router{router}, []Routee{routee}
-	want.Types[0].OnFinding = "enforce"
 	assert.Equal(t, want, load(t, Sample()))
 
 	// Every key is there, set or commented out, below a comment.

@@ -461,9 +461,10 @@ var tables = []table{
 				doc: "Consecutive failures (trap, out of fuel, invalid decision) before a change of the last ten " +
 					"minutes is rolled back. Later, the strategy stays active and has a finding. Range: 1 to 1000."},
 			{name: "on_finding", field: func(c *Config, i int) any { return &c.Types[i].OnFinding },
-				sample: `"enforce"`,
+				example: `"warn"`, standard: "`\"enforce\"`",
 				doc: "What follows if a strategy does harm in its rehearsal or on the cluster: warn or enforce. " +
-					"enforce also refuses the change, or rolls back one of the last ten minutes."},
+					"enforce also refuses the change, or rolls back one of the last ten minutes. If unset, it is " +
+					"warn until cluster version 14 is active."},
 			{name: "allow_findings", field: func(c *Config, i int) any { return &c.Types[i].AllowFindings },
 				doc: "Names of findings that are intended, such as unused-node. They are not reported."},
 			{

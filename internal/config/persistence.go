@@ -86,6 +86,9 @@ func ReplicaDefaults(t Type) (standby, minReplicas bool) {
 	return embedded && t.Standby == StandbyUnset, embedded && t.MinReplicas == 0 && t.Standby != 0
 }
 
+// HasStandbys reports whether a type has standbys in a cluster with enough hosts.
+func HasStandbys(t Type) bool { return t.mostStandbys() > 0 }
+
 // mostStandbys returns how many standbys a type has in a cluster with enough hosts.
 func (t *Type) mostStandbys() int {
 	if t.Standby == StandbyUnset && t.Persistence == PersistEmbedded {
@@ -94,9 +97,10 @@ func (t *Type) mostStandbys() int {
 	return max(t.Standby, 0)
 }
 
-// isUnset reports whether a key is persistence, standby or min_replicas, and has no value.
+// isUnset reports whether a key is persistence, standby, min_replicas or on_finding, and has no value.
 func (c *Config) isUnset(k key, i int) bool {
 	return k.name == "persistence" && c.Types[i].Persistence == "" ||
+		k.name == "on_finding" && c.Types[i].OnFinding == "" ||
 		k.name == "standby" && c.Types[i].Standby == StandbyUnset ||
 		k.name == "min_replicas" && c.Types[i].MinReplicas == 0
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
@@ -49,7 +50,7 @@ func Rehearse(
 		found, err = rehearseAll(ctx, from, t, next, calls, allowed, false)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = errors.New("it did not finish in time")
+		err = timedOut("it did not finish in time")
 	}
 	return found, err
 }
@@ -182,7 +183,9 @@ func (r *rehearsal) run(
 		if r.model.Err != nil {
 			break
 		}
-		err = cmp.Or(err, r.judge.Err()) // later phases can still show failed calls and endless moves
+		if slow := r.judge.Err(); slow != nil { // later phases can still show failed calls and endless moves
+			err = timedOut(slow.Error())
+		}
 		r.hasGoal = r.hasGoal || r.judge.HasGoal()
 		phase := r.judge.Findings()
 		if strategy != nil {
@@ -230,5 +233,8 @@ func (r *rehearsal) Call(ask coordinator.AskStrategy) (reply coordinator.Strateg
 }
 
 func errTimeouts(spec protocol.StrategySpec) error {
-	return fmt.Errorf("the calls of strategy %s keep exceeding their time budget", spec.Source)
+	return timedOut(fmt.Sprintf("the calls of strategy %s keep exceeding their time budget", spec.Source))
 }
+
+// timedOut returns the error of a rehearsal that may finish on a machine that is less busy.
+func timedOut(detail string) error { return &problem.Error{Kind: problem.Unavailable, Detail: detail} }

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/strategies"
 )
@@ -99,7 +101,9 @@ func (s *simulation) rehearse(v *spec.PlanView, to spec.PlanStrategy, next proto
 		defer cancel()
 	}
 	found, err := Rehearse(ctx, s.from, to.Type, next, s.strategies, Allowed(policy)...)
-	if err != nil && policy.Enforce && !slices.Contains(Allowed(policy), finding.Unrehearsed) {
+	p, isProblem := errors.AsType[*problem.Error](err)
+	lackedTime := isProblem && p.Kind == problem.Unavailable
+	if err != nil && !lackedTime && swap.NeedsRehearsal(policy, next) {
 		found = append(found, finding.Finding{Name: finding.Unrehearsed, Detail: problem.Detail(err)})
 	} else if err != nil {
 		v.Notes = append(v.Notes, fmt.Sprintf("the rehearsal for %s is incomplete: %s", to.Type, problem.Detail(err)))

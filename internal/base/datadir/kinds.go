@@ -43,8 +43,14 @@ func (d *Dir) RecordKind(_ context.Context, t sharding.TypeName, kind string) er
 	return SyncDir(d.path)
 }
 
-// HasRunWithout reports whether a node has been in a cluster with a data_dir, and has no record of a type there.
+// HasRunWithout reports whether a node has been in a cluster with a data_dir, and has no record of a type there. A store
+// without any records is that of a release that kept none, and may have the type.
 func HasRunWithout(dir string, node sharding.NodeID, t sharding.TypeName) bool {
+	_, errStore := os.Stat(filepath.Join(dir, "store"))
+	_, errKinds := os.Stat(filepath.Join(dir, kindsDir))
+	if errStore == nil && errKinds != nil {
+		return false
+	}
 	id, known, err := read(dir, node)
 	kind, errKind := KindIn(dir, t)
 	return err == nil && known && !id.Cluster.IsZero() && errKind == nil && kind == ""

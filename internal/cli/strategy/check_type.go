@@ -2,6 +2,7 @@ package strategy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -9,6 +10,8 @@ import (
 	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/encoding/snapshotfile"
+	"github.com/droverhq/drover/internal/strategy/runner"
+	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies"
 )
@@ -34,12 +37,37 @@ func CheckType(ctx context.Context, rt *host.Runtime, t config.Type) (host.Repor
 	if err != nil {
 		return host.Report{}, err
 	}
-	limits := host.Limits{Fuel: t.Fuel, Budget: t.Budget, MemoryPages: uint32(uint64(t.Memory) / host.PageBytes)}
-	rep, err := rt.Check(ctx, wasm, limits, encoded)
+	rep, err := rt.Check(ctx, wasm, limitsOfType(t), encoded)
 	if err == nil {
 		err = judgeType(t, wasm, &rep)
 	}
 	return rep, err
+}
+
+// DeclaredByType evaluates the policy of a type that has passed CheckType.
+func DeclaredByType(ctx context.Context, rt *host.Runtime, c *config.Config, t config.Type) (runner.Declared, error) {
+	path, isFile := t.StrategyPath()
+	if !isFile {
+		return runner.Declared{}, nil
+	}
+	wasm, err := readModule(path)
+	var encoded []byte
+	if err == nil && len(t.Config) > 0 {
+		encoded, err = snapshotfile.EncodeConfig(t.Config)
+	}
+	if err != nil {
+		return runner.Declared{}, err
+	}
+	s, err := rt.Load(ctx, wasm, limitsOfType(t), encoded)
+	if err != nil {
+		return runner.Declared{}, err
+	}
+	d, err := runner.DeclaredBy(ctx, s, swap.Alone(c, t))
+	return d, errors.Join(err, s.Close(ctx))
+}
+
+func limitsOfType(t config.Type) host.Limits {
+	return host.Limits{Fuel: t.Fuel, Budget: t.Budget, MemoryPages: uint32(uint64(t.Memory) / host.PageBytes)}
 }
 
 // judgeType adds what digest and signing_keys of a type say of its module.

@@ -71,7 +71,7 @@ func listStrategies(w io.Writer, list []spec.StrategyView) error {
 			_, err = fmt.Fprintf(w, "%s: a rollback goes back to %s\n", client.Printable(string(s.Type)),
 				previousText(s))
 		}
-		for _, line := range append(driftLines(s.Drift), findingLines(s)...) {
+		for _, line := range append(driftLines(s.Source, s.Drift), findingLines(s)...) {
 			if err == nil {
 				_, err = fmt.Fprintf(w, "%s: %s\n", client.Printable(string(s.Type)), line)
 			}
@@ -100,8 +100,8 @@ func findingLines(s spec.StrategyView) (lines []string) {
 }
 
 // driftLines names the nodes whose files say something else than what is in force; those that say the same in one
-// line.
-func driftLines(drift []spec.DriftView) (lines []string) {
+// line. active is the source of the strategy in force.
+func driftLines(active string, drift []spec.DriftView) (lines []string) {
 	for i, d := range drift {
 		same := func(o spec.DriftView) bool {
 			return o.Source == d.Source && o.Digest == d.Digest && slices.Equal(o.Differs, d.Differs)
@@ -115,11 +115,20 @@ func driftLines(drift []spec.DriftView) (lines []string) {
 				nodes = append(nodes, string(o.Node))
 			}
 		}
-		text := "the file of node %s names another strategy, %s (%s): it differs in %s"
+		text, which := "the file of node %s names %s, %s (%s): it differs in %s", "another strategy"
 		if len(nodes) > 1 {
-			text = "the files of nodes %s name another strategy, %s (%s): they differ in %s"
+			text = "the files of nodes %s name %s, %s (%s): they differ in %s"
 		}
-		lines = append(lines, client.Printable(fmt.Sprintf(text, strings.Join(nodes, ", "),
+		switch {
+		case d.Source != active:
+		case !slices.Contains(d.Differs, "module"):
+			which = "other settings for the active strategy"
+		case strings.HasPrefix(active, builtinPrefix):
+			which = "another release's module of the active strategy"
+		default:
+			which = "another build of the active strategy"
+		}
+		lines = append(lines, client.Printable(fmt.Sprintf(text, strings.Join(nodes, ", "), which,
 			command.OrDash(command.ShortDigest(d.Source)), command.ShortDigest(d.Digest),
 			strings.Join(d.Differs, ", "))))
 	}
@@ -165,8 +174,9 @@ current one stays active.
 The configuration and limits are unchanged unless you set them. Omit the strategy to change only
 those.
 
-The strategy is first rehearsed on a copy of the cluster's state. Its findings are warnings, or
-refuse the swap if the type has on_finding = "enforce".
+The strategy is first rehearsed on a copy of the cluster's state. Its findings refuse the swap,
+unless the type has on_finding = "warn". A swap that takes shards out of the active policy's Require
+names them, and needs --force.
 
 The swap is recorded before the coordinator has loaded the module. With --wait, the command returns
 after the strategy's first decision. It also succeeds if, at the timeout, the strategy is active but
@@ -280,7 +290,7 @@ func waitFlag(cmd *cobra.Command) *time.Duration {
 }
 
 func forceFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("force", false, "activate the strategy despite its findings")
+	return cmd.Flags().Bool("force", false, "activate the strategy despite its findings, or although shards leave a Require")
 }
 
 func checkWait(cmd *cobra.Command, wait time.Duration) error {

@@ -46,7 +46,13 @@ func TestDriftLines(t *testing.T) {
 	require.Equal(t, []string{
 		"the files of nodes a, c name another strategy, old.wasm (sha256:ab): they differ in module",
 		"the file of node b names another strategy, old.wasm (sha256:ab): it differs in config",
-	}, driftLines([]spec.DriftView{old, other, third}))
+	}, driftLines("new.wasm", []spec.DriftView{old, other, third}))
+	old.Source, other.Source = "builtin:hash", "builtin:hash"
+	require.Equal(t, []string{
+		"the file of node a names another release's module of the active strategy, builtin:hash (sha256:ab): it " +
+			"differs in module",
+		"the file of node b names other settings for the active strategy, builtin:hash (sha256:ab): it differs in config",
+	}, driftLines("builtin:hash", []spec.DriftView{old, other}))
 }
 
 func TestUnits(t *testing.T) {

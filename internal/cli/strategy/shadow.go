@@ -129,14 +129,18 @@ func newStrategyRollbackCommand() *cobra.Command {
 		Long: `Roll back to a type's previous working strategy, with the configuration and limits that it had. Each
 further rollback goes back one more step.
 
-With --from, nothing changes if a different strategy is active, so a retry cannot roll back twice.`,
+With --from, nothing changes if a different strategy is active, so a retry cannot roll back twice.
+
+A rollback that takes shards out of the active policy's Require names them, and needs --force.`,
 		Example: "  drover strategy rollback counter",
 		Args:    command.Wants("TYPE"),
 	}
 	from := cmd.Flags().String("from", "", "roll back only if the active strategy has this `sha256:HEX` digest")
+	force := cmd.Flags().Bool("force", false, "roll back although shards leave a Require")
 	return changeCommand(cmd, from, func(ctx context.Context, c *client.Client, typ string) (spec.StrategyView,
 		error) {
-		return client.Call(ctx, c, spec.Rollback, spec.ChangeBody{Type: sharding.TypeName(typ), Digest: *from})
+		body := spec.ChangeBody{Type: sharding.TypeName(typ), Digest: *from, Force: *force}
+		return client.Call(ctx, c, spec.Rollback, body)
 	},
 		func(v spec.StrategyView) string {
 			if v.Previous == nil {

@@ -12,6 +12,7 @@ type Config struct {
 	Self       sharding.Member
 	Info       protocol.NodeInfo
 	Regions    []protocol.RegionInfo
+	Offers     map[sharding.TypeName]TypeOffer // of Regions; the zero value changes nothing
 	Supersedes []sharding.Incarnation
 	// of the cluster this node has been part of (data_dir); zero: the first RegisterAck tells
 	ClusterID     sharding.Incarnation
@@ -52,6 +53,7 @@ type (
 		Strategy  protocol.StrategySpec
 		Findings  protocol.FindingPolicy
 		Rejection protocol.Rejection
+		TypeOffer
 	}
 	// TagsChanged replaces the node's tags. The session registers again.
 	TagsChanged struct{ Tags map[string]string }

@@ -17,10 +17,19 @@ type defaults struct {
 
 // offerRegions returns the regions for a Register.
 func (s *Session) offerRegions() []protocol.RegionInfo {
-	leavesDefaults := func(g protocol.RegionInfo) bool { return g.DefaultStandby || g.DefaultMinReplicas }
+	leavesDefaults := func(g protocol.RegionInfo) bool {
+		o := s.cfg.Offers[g.Type]
+		return g.DefaultStandby || g.DefaultMinReplicas || o.EnforcesByDefault || o.Offer == OfferedOnceActivated
+	}
 	s.defaults.dropped = !s.defaultsActive() &&
 		(s.cfg.Info.BootstrapsAlone || slices.ContainsFunc(s.cfg.Regions, leavesDefaults))
-	return s.cfg.Regions
+	regions := s.cfg.Regions[:0:0]
+	for _, g := range s.cfg.Regions {
+		if offered, ok := s.cfg.Offers[g.Type].apply(g, s.defaultsActive()); ok {
+			regions = append(regions, offered)
+		}
+	}
+	return regions
 }
 
 func (s *Session) defaultsActive() bool {

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -79,6 +80,8 @@ func New(cfg Config) *Session {
 		cfg.RegisterEvery = defaultRegisterEvery
 	}
 	s := &Session{cfg: cfg, cluster: cfg.ClusterID}
+	s.cfg.Offers = map[sharding.TypeName]TypeOffer{}
+	maps.Copy(s.cfg.Offers, cfg.Offers)
 	s.types = map[sharding.TypeName]*typeMap{}
 	s.members = map[sharding.Member]protocol.MemberRecord{}
 	return s
@@ -188,7 +191,7 @@ func (s *Session) register() {
 	}
 	s.registerAt, s.acceptedAt = s.now.Add(every), 0
 	s.hintRetryAt = s.now.Add(retryEvery)
-	if to.IsZero() || s.stopping && !s.draining && s.drained {
+	if to.IsZero() || s.stopping && !s.draining && s.drained || s.isUndecided() {
 		return
 	}
 	s.emit(SendLeader{To: to, Message: &protocol.Register{
@@ -205,7 +208,7 @@ func (s *Session) strategyFiled(ev StrategyFiled) {
 			regions[i].Strategy, regions[i].Findings, regions[i].Rejection = ev.Strategy, ev.Findings, ev.Rejection
 		}
 	}
-	s.cfg.Regions = regions
+	s.cfg.Regions, s.cfg.Offers[ev.Type] = regions, ev.TypeOffer
 	s.register()
 }
 

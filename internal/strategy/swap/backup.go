@@ -39,7 +39,7 @@ func (s *Service) Restore(
 	if err != nil {
 		return err
 	}
-	p := Proposal{Type: t, Spec: spec, Expect: present.Seq, Module: wasm, Signatures: signatures}
+	p := Proposal{Type: t, Spec: spec, Expect: present.Seq, Module: wasm, Signatures: signatures, Restores: true}
 	_, err = s.propose(ctx, p, gateOf(present, true), false)
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -38,12 +39,37 @@ func TestNewBuiltinWaitsForActivation(t *testing.T) {
 
 	w.upgrading.Store(false)
 	b.files.tellDrift(t.Context())
+	assert.False(t, b.files.types[0].pending, "the file of a pins the module")
+	a.Filed(session.StrategyFiled{Strategy: b.files.types[0].spec})
+	b.files.tellDrift(t.Context())
 	assert.True(t, b.files.types[0].pending)
 	b.files.finishUpgrade(t.Context())
 	assert.NoFileExists(t, b.cfg.ReleaseFile, "after a restart before the proposal, the node would warn of drift")
 	b.files.look(t.Context())
 	assert.Empty(t, slices.DeleteFunc(a.now().Drift, func(d Drift) bool { return d.Node != "b" }))
 	assert.FileExists(t, b.cfg.ReleaseFile)
+}
+
+// The module is upgraded whatever the file says, unless it pins the old one.
+func TestSwappedBuiltinIsUpgraded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large wasm modules")
+	}
+	t.Parallel()
+	for _, filed := range []string{"builtin:leastshard", small} {
+		a, fuel := newTown(t).add("a", file(filed)), uint64(123_456_789)
+		before, _, err := a.Swap(t.Context(), Request{
+			Type: "ledger", Module: released(t, "leastshard-e9a7720"), Source: "builtin:leastshard",
+			Config: []byte(`{"threshold":3}`), Limits: &Limits{Fuel: &fuel},
+		})
+		require.NoError(t, err)
+		a.files.tellDrift(t.Context())
+		a.files.look(t.Context())
+		wasm, _, _ := strategies.Builtin("leastshard")
+		before.Spec.Digest = digest.Of(wasm)
+		assert.Equal(t, before.Spec, a.now().Spec)
+		assert.FileExists(t, a.cfg.ReleaseFile)
+	}
 }
 
 // released returns a built-in module of an earlier release.

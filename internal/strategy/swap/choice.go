@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/fxamacker/cbor/v2"
-
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
@@ -16,7 +14,7 @@ type Selection struct {
 	Type     sharding.TypeName
 	Digest   *digest.Digest // that it must have; nil: any
 	Revision uint64         // that the type's Status must have; 0: any
-	Force    bool           // findings of a promotion only warn, even if the type enforces
+	Force    bool           // as in a Request
 }
 
 func (s *Service) selected(ctx context.Context, sel Selection) (Status, error) {
@@ -55,14 +53,23 @@ func (s *Service) Promote(ctx context.Context, sel Selection) (Status, []problem
 			Hint: fmt.Sprintf("check it with drover strategy shadow %s", t),
 		}
 	}
+	err = s.registry.CheckStrategy(ctx, t, now.Shadow.Spec.Digest) // the checks run the module
+	if err != nil {
+		return Status{}, nil, err
+	}
 	g := gateOf(now, sel.Force)
 	g.known = now.Shadow.Findings()
 	warnings, err := s.pass(ctx, g, now.Shadow.Spec)
 	if err != nil {
 		return Status{}, nil, err
 	}
-	now, err = s.choose(ctx, Choice{Op: ChoosePromote, Type: t, Expect: now.Seq, Shadow: now.ShadowSeq})
-	return now, warnings, err
+	more, err := s.ask(ctx, CallChoose,
+		Choice{Op: ChoosePromote, Type: t, Expect: now.Seq, Shadow: now.ShadowSeq, Force: sel.Force})
+	if err != nil {
+		return Status{}, nil, err
+	}
+	now, err = s.after(ctx, t)
+	return now, append(warnings, more...), err
 }
 
 // Rollback activates the strategy that worked before. It is never rehearsed, so that nothing delays it.
@@ -86,7 +93,7 @@ func (s *Service) Rollback(ctx context.Context, sel Selection) (Status, error) {
 			Hint:   fmt.Sprintf("name one: drover strategy swap %s builtin:leastshard", t),
 		}
 	}
-	return s.choose(ctx, Choice{Op: ChooseRollback, Type: t, Expect: now.Seq})
+	return s.choose(ctx, Choice{Op: ChooseRollback, Type: t, Expect: now.Seq, Force: sel.Force})
 }
 
 // EndShadow ends the shadow of a type. Without one there is nothing to do.
@@ -100,11 +107,7 @@ func (s *Service) EndShadow(ctx context.Context, t sharding.TypeName) (Status, e
 
 // choose asks the leader for a choice, and gives what is in force after it.
 func (s *Service) choose(ctx context.Context, c Choice) (Status, error) {
-	body, err := cbor.Marshal(c)
-	if err != nil {
-		return Status{}, err
-	}
-	if _, err := s.cluster.AskLeader(ctx, CallChoose, body); err != nil {
+	if _, err := s.ask(ctx, CallChoose, c); err != nil {
 		return Status{}, err
 	}
 	return s.after(ctx, c.Type)

@@ -12,7 +12,7 @@ import (
 )
 
 // decide is the leader's part in a proposal. The leader believes nothing that the asking node says of the module.
-func (s *Service) decide(ctx context.Context, p Proposal) error {
+func (s *Service) decide(ctx context.Context, p Proposal, check *ruleCheck) error {
 	if len(p.Module) > 0 && digest.Of(p.Module) != p.Spec.Digest {
 		return &problem.Error{Kind: problem.BadRequest, Detail: "the module does not match its digest"}
 	}
@@ -33,13 +33,14 @@ func (s *Service) decide(ctx context.Context, p Proposal) error {
 	}
 	if p.ShadowExpect != nil {
 		change = coordinator.SetShadow{Type: p.Type, Spec: p.Spec, Expect: &p.Expect, Shadow: p.ShadowExpect}
+		check = nil
 	}
-	return s.spread(ctx, p.Spec, p.Module, change)
+	return s.spread(ctx, p.Spec, p.Module, change, check)
 }
 
 // decideChoice is the leader's part in a promote, a rollback, or the end of a shadow. What comes into force is spread
 // anew: the voters' disks may have lost the module since it was last used.
-func (s *Service) decideChoice(ctx context.Context, c Choice) error {
+func (s *Service) decideChoice(ctx context.Context, c Choice, check *ruleCheck) error {
 	if err := s.raft.Leads(); err != nil {
 		return err
 	}
@@ -65,5 +66,5 @@ func (s *Service) decideChoice(ctx context.Context, c Choice) error {
 	if err := s.registry.CheckStrategy(ctx, c.Type, spec.Digest); err != nil {
 		return err
 	}
-	return s.spread(ctx, spec, nil, change)
+	return s.spread(ctx, spec, nil, change, check)
 }

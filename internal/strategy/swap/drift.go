@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/strategies"
@@ -74,47 +75,88 @@ func (w *files) tellDrift(ctx context.Context) {
 		inForce[one.Type] = one
 	}
 	for _, f := range w.types {
-		if inForce[f.typ()].Seq == 0 { // a file's is on its way into the log
+		if inForce[f.typ()].Seq == 0 && f.first.offer == session.Offered { // a file's is on its way into the log
 			return
 		}
 	}
 	w.drift = time.Time{}
 	w.upgrading = activated && w.s.isUpgraded()
 	for _, f := range w.types {
-		spec := inForce[f.typ()].Spec
-		if !activated && w.isOutdated(f, spec, metadata.Drifts(f.spec, spec)) {
-			w.waits, w.drift = true, time.Now().Add(driftEvery)
+		now := inForce[f.typ()]
+		if now.Seq == 0 {
 			continue
 		}
-		w.compare(f, spec, w.upgrading)
+		_, hasNewer := w.newerBuiltin(now.Spec)
+		if !activated && hasNewer {
+			w.waits, w.drift = true, time.Now().Add(driftEvery)
+			if sameBuiltin(f.spec, now.Spec) || w.isOutdated(f, now.Spec, metadata.Drifts(f.spec, now.Spec)) {
+				continue
+			}
+		}
+		w.compare(f, now.Spec, w.upgrading && hasNewer && !now.ModuleFiled)
 	}
 }
 
 // finishUpgrade records the release once the proposals that follow an upgrade have ended.
 func (w *files) finishUpgrade(ctx context.Context) {
-	if w.upgrading && ctx.Err() == nil && !slices.ContainsFunc(w.types, func(f *filed) bool { return f.pending }) {
+	proposes := func(f *filed) bool { return f.pending || f.outdated }
+	if w.upgrading && ctx.Err() == nil && !slices.ContainsFunc(w.types, proposes) {
 		w.upgrading = false
 		w.s.recordRelease()
 	}
 }
 
-// compare tells how a type's file differs from the strategy in force. After an upgrade it proposes this release's
-// built-in strategy in the place of an earlier one's.
-func (w *files) compare(f *filed, inForce protocol.StrategySpec, upgraded bool) {
+// compare tells how a type's file differs from the strategy in force. With upgrade, it has an earlier release's
+// built-in module replaced by this one's.
+func (w *files) compare(f *filed, inForce protocol.StrategySpec, upgrade bool) {
 	differs := metadata.Drifts(f.spec, inForce)
 	if len(differs) == 0 || f.pending {
 		return
 	}
-	if upgraded && w.isOutdated(f, inForce, differs) {
+	if upgrade && w.isOutdated(f, inForce, differs) {
 		f.pending, f.due = true, time.Now()
 		w.s.log.Info("the cluster runs a built-in strategy of an earlier release; proposing this release's version",
 			"type", f.entry.Name, "strategy", f.spec.Source, "digest", digest.Digest(inForce.Digest))
 		return
 	}
+	if upgrade {
+		f.outdated = true
+		newer, _ := w.newerBuiltin(inForce)
+		differs = metadata.Drifts(f.spec, newer)
+	}
 	w.s.log.Warn("node.toml names a different strategy than the cluster runs; the cluster's "+
 		"stays active", "event", "strategy_drift",
 		"type", f.entry.Name, "file", f.spec.Source, "differs", differs,
 		"in_force", inForce.Source, "digest", digest.Digest(inForce.Digest), "hint", driftHint(f, differs))
+}
+
+// newerBuiltin returns a built-in strategy with this release's module, or false if it has that one or is not built in.
+func (w *files) newerBuiltin(spec protocol.StrategySpec) (protocol.StrategySpec, bool) {
+	name, _ := w.s.cfg.BuiltinName(spec.Digest)
+	older := spec.Digest
+	wasm, _, exists := strategies.Builtin(name)
+	spec.Digest, spec.Source = digest.Of(wasm), builtinPrefix+name
+	return spec, exists && spec.Digest != older
+}
+
+// upgradeBuiltin proposes this release's module for the active strategy, with the same configuration and limits.
+func (w *files) upgradeBuiltin(ctx context.Context, f *filed) {
+	ctx, cancel := context.WithTimeout(ctx, w.s.cfg.Patience)
+	defer cancel()
+	present, err := w.s.Of(ctx, f.typ())
+	next, hasNewer := w.newerBuiltin(present.Spec)
+	if err == nil && hasNewer && !present.ModuleFiled {
+		w.s.log.Info("the cluster runs a built-in strategy of an earlier release; proposing this release's version",
+			"type", f.entry.Name, "strategy", next.Source, "digest", digest.Digest(present.Spec.Digest))
+		wasm, _ := strategies.Module(next.Digest)
+		p := Proposal{Type: f.typ(), Spec: next, Expect: present.Seq, Module: wasm, Cause: protocol.CauseFile}
+		_, err = w.s.propose(ctx, p, gateOf(present, false), true)
+	}
+	f.outdated, f.due = err != nil && isPassing(err), time.Now().Add(proposeAgain)
+	if err != nil && !f.outdated {
+		w.s.log.Warn("the cluster keeps a built-in strategy of an earlier release", "type", f.entry.Name,
+			"error", reasonOf(err), "hint", fmt.Sprintf("drover strategy swap %s %s", f.typ(), next.Source))
+	}
 }
 
 // isOutdated says that file and cluster name the same built-in strategy, which an earlier release has built for the

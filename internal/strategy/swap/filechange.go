@@ -32,11 +32,16 @@ const (
 	// proposeAgainMost is the longest of the pauses that follow.
 	proposeAgain     = time.Second
 	proposeAgainMost = 30 * time.Second
+	// maxTimeouts is how often the checks of one change may time out. Each takes a processor for up to ten seconds.
+	maxTimeouts = 10
 )
 
 // propose brings a change of a file before the leader, and notes how that ends.
 func (w *files) propose(ctx context.Context, f *filed) {
 	outcome, err := w.attempt(ctx, f)
+	if _, timedOut := errors.AsType[timedOutError](err); timedOut {
+		f.tries++
+	}
 	switch {
 	case ctx.Err() != nil:
 		return
@@ -49,7 +54,7 @@ func (w *files) propose(ctx context.Context, f *filed) {
 		}
 		w.s.log.Info(text, "event", "strategy_file_"+string(outcome),
 			"type", f.entry.Name, "file", f.spec.Source, "digest", digest.Digest(f.spec.Digest))
-	case isPassing(err):
+	case isPassing(err) && f.tries < maxTimeouts:
 		w.delay(ctx, f, err)
 	default:
 		w.refuse(f, err, false)
@@ -75,7 +80,7 @@ func (w *files) delay(ctx context.Context, f *filed, err error) {
 // refuse says why a change is not taken. It is not tried again before the file changes once more, or somebody asks
 // for it. unread says that the change did not get as far as f.spec.
 func (w *files) refuse(f *filed, err error, unread bool) {
-	f.rejection = protocol.Rejection{Reason: bounded(reasonOf(err)), Unread: unread}
+	f.rejection = protocol.Rejection{Reason: bounded(withHint(err)), Unread: unread}
 	w.announce(f)
 	f.pending, f.wasm, f.signed, f.refused = false, nil, nil, true
 	w.s.cfg.Count(f.typ(), FileRefused)
@@ -113,6 +118,7 @@ func (w *files) attempt(ctx context.Context, f *filed) (FileOutcome, error) {
 		}
 	}
 	g, own := gateOf(present, false), PolicyOf(f.entry) // the leader may not have heard of a reload yet
+	own.Enforce = own.Enforce || f.entry.OnFinding == "" && w.s.cluster.Activated()
 	g.policy = protocol.FindingPolicy{Enforce: own.Enforce, Allow: append(g.policy.Allow, own.Allow...)}
 	_, err = w.s.propose(ctx, Proposal{
 		Type:       f.typ(),

@@ -35,6 +35,9 @@ type filed struct {
 	entry config.Type
 	spec  protocol.StrategySpec // what was last seen, and has been told to the leader
 
+	first    first // see first.go
+	outdated bool  // the active strategy is an earlier release's built-in one, and no change of the file replaces it
+
 	rejection protocol.Rejection // of the last change; the leader has been told
 
 	stamp   stamps // of the file and its signature when they were read
@@ -53,6 +56,7 @@ type filed struct {
 	due     time.Time     // not before
 	wait    time.Duration // between attempts; 0: there was none yet
 	warned  bool          // the delay of this change has been logged as a warning
+	tries   int           // of this change that have timed out
 }
 
 func (f *filed) typ() sharding.TypeName { return sharding.TypeName(f.entry.Name) }
@@ -99,12 +103,23 @@ func (w *files) look(ctx context.Context) (next time.Time) {
 		return next
 	}
 	for _, f := range w.types {
+		if f.first.offer != session.Offered && !time.Now().Before(f.first.due) {
+			wait := w.decideOffer(ctx, f)
+			f.first.due = time.Now().Add(wait)
+		}
+		if f.first.offer != session.Offered {
+			soonest(f.first.due)
+			continue
+		}
 		soonest(w.see(f))
 		if _, isFile := f.entry.StrategyPath(); isFile {
 			soonest(time.Now().Add(pollInterval))
 		}
 		if f.pending && !time.Now().Before(f.due) {
 			w.propose(ctx, f)
+		}
+		if f.outdated && !f.pending && !time.Now().Before(f.due) {
+			w.upgradeBuiltin(ctx, f)
 		}
 	}
 	if !w.drift.IsZero() && !time.Now().Before(w.drift) {
@@ -113,7 +128,7 @@ func (w *files) look(ctx context.Context) (next time.Time) {
 	w.finishUpgrade(ctx)
 	soonest(w.drift)
 	for _, f := range w.types { // tellDrift may have found something to propose
-		if f.pending {
+		if f.pending || f.outdated {
 			soonest(f.due)
 		}
 	}
@@ -195,7 +210,7 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 	}
 	f.spec, f.wasm, f.signed = spec, wasm, signed
 	w.s.named.Store(f.typ(), digest.Digest(spec.Digest))
-	f.pending, f.due, f.wait, f.refused, f.warned = true, time.Now(), 0, false, false
+	f.pending, f.due, f.wait, f.refused, f.warned, f.tries = true, time.Now(), 0, false, false, 0
 	f.rejection = protocol.Rejection{}
 	w.announce(f)
 }
@@ -204,6 +219,7 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 func (w *files) announce(f *filed) {
 	w.s.cluster.Filed(session.StrategyFiled{
 		Type: f.typ(), Strategy: f.spec, Findings: PolicyOf(f.entry), Rejection: f.rejection,
+		TypeOffer: f.typeOffer(),
 	})
 }
 

@@ -2,7 +2,6 @@ package swap
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/strategies"
 )
 
 const (
@@ -29,7 +29,8 @@ type Rehearser func(
 	context.Context, sharding.TypeName, protocol.StrategySpec, protocol.FindingPolicy,
 ) ([]finding.Finding, error)
 
-// PolicyOf returns what a type's entry in node.toml says about findings.
+// PolicyOf returns what a type's entry in node.toml says about findings. The default of on_finding is not part of it:
+// see session.TypeOffer.
 func PolicyOf(entry config.Type) protocol.FindingPolicy {
 	return protocol.FindingPolicy{Enforce: entry.OnFinding == "enforce", Allow: entry.AllowFindings}
 }
@@ -39,18 +40,26 @@ type gate struct {
 	typ    sharding.TypeName
 	active protocol.StrategySpec
 	policy protocol.FindingPolicy
+	force  bool
 	known  []finding.Finding // before any rehearsal
 }
 
 func gateOf(present Status, force bool) *gate {
-	g := &gate{typ: present.Type, active: present.Spec, policy: present.Policy}
+	g := &gate{typ: present.Type, active: present.Spec, policy: present.Policy, force: force}
 	g.policy.Enforce = g.policy.Enforce && !force
 	return g
 }
 
 // pass rehearses a strategy. It returns the findings as warnings, or as a refusal if the type enforces.
 func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec) (list []problem.Finding, err error) {
+	list, err = s.checkMetrics(ctx, g, next)
+	if err != nil {
+		return nil, err
+	}
 	found, unfinished := s.rehearse(ctx, g, next)
+	if len(list) > 0 {
+		found = slices.DeleteFunc(found, func(f finding.Finding) bool { return f.Name == finding.UnknownMetric })
+	}
 	refused := false
 	for _, f := range slices.Concat(g.known, found) {
 		if !slices.Contains(g.policy.Allow, string(f.Name)) {
@@ -81,7 +90,7 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 				"promote with --force, but never-settles or unallocated on the cluster still rolls the change back",
 		}
 	}
-	if unfinished != nil && g.policy.Enforce && !slices.Contains(g.policy.Allow, string(finding.Unrehearsed)) {
+	if unfinished != nil && NeedsRehearsal(g.policy, next) {
 		return nil, unrehearsed(g.typ, unfinished)
 	}
 	if unfinished != nil {
@@ -98,20 +107,37 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 	return list, nil
 }
 
-// unrehearsed refuses a change whose rehearsal did not finish. If the cluster was unavailable, a file's change is
-// proposed again.
+// NeedsRehearsal reports whether a strategy becomes active only after a complete rehearsal. A built-in one has been
+// tested with its release.
+func NeedsRehearsal(policy protocol.FindingPolicy, next protocol.StrategySpec) bool {
+	_, builtin := strategies.NameOf(next.Digest)
+	return policy.Enforce && !builtin && !slices.Contains(policy.Allow, string(finding.Unrehearsed))
+}
+
+// timedOutError says that the checks of a change did not finish. It is no verdict on the strategy.
+type timedOutError struct{ problem *problem.Error }
+
+func (e timedOutError) Error() string { return e.problem.Error() }
+func (e timedOutError) Unwrap() error { return e.problem }
+
+// unrehearsed ends a change whose rehearsal did not finish. If it only lacked time, a file's change is proposed again.
 func unrehearsed(t sharding.TypeName, cause error) error {
-	refusal := &problem.Error{
+	otherwise := fmt.Sprintf("check this one with drover strategy test --strict and then use --force or add %q to "+
+		"allow_findings", finding.Unrehearsed)
+	if kindOf(cause) == problem.Unavailable || isTimeout(cause) {
+		return timedOutError{&problem.Error{
+			Kind: problem.Unavailable,
+			Detail: fmt.Sprintf("the rehearsal for %s found no fault, but is incomplete: %s", t,
+				problem.Detail(cause)),
+			Hint: "the old strategy stays active; try again when the node is less busy, or " + otherwise,
+		}}
+	}
+	return &problem.Error{
 		Kind: problem.RefusedStrategy,
 		Detail: fmt.Sprintf(`%s has on_finding = "enforce", and the rehearsal is incomplete: %s`, t,
 			problem.Detail(cause)),
-		Hint: fmt.Sprintf("the old strategy stays active; try again, or check this one with drover strategy test "+
-			"--strict and then use --force or add %q to allow_findings", finding.Unrehearsed),
+		Hint: "the old strategy stays active; " + otherwise,
 	}
-	if p, is := errors.AsType[*problem.Error](cause); is && p.Kind == problem.Unavailable {
-		refusal.Kind = p.Kind
-	}
-	return refusal
 }
 
 // rehearse skips a change that brings at most another release of a built-in strategy, so an upgrade is never refused.

@@ -44,6 +44,7 @@ func TestGate(t *testing.T) {
 	}{
 		"warn":     {mode: "warn", rehearse: neverSettles, warning: "never-settles"},
 		"enforce":  {mode: "enforce", rehearse: neverSettles, allow: []string{"one-zone"}, refused: true},
+		"default":  {rehearse: neverSettles, refused: true},
 		"forced":   {mode: "enforce", rehearse: neverSettles, force: true, warning: "never-settles"},
 		"allowed":  {mode: "enforce", rehearse: neverSettles, allow: []string{"never-settles"}},
 		"advisory": {mode: "enforce", rehearse: advisory, warning: "one-successor"},
@@ -58,7 +59,9 @@ func TestGate(t *testing.T) {
 		w, cfg := newTown(t), file(small)
 		cfg.Types[0].OnFinding, cfg.Types[0].AllowFindings = c.mode, c.allow
 		w.add("a", cfg)
-		b := w.add("b", file(small))
+		lenient := file(small)
+		lenient.Types[0].OnFinding = "warn"
+		b := w.add("b", lenient)
 		b.Rehearse = c.rehearse
 		check := func(_ Status, warnings []problem.Finding, err error) {
 			assert.Equal(t, c.refused, kindOf(err) == problem.RefusedStrategy, name)

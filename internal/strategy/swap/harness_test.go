@@ -3,7 +3,6 @@ package swap
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -54,14 +53,23 @@ func TestMain(m *testing.M) {
 // coordinator is the real one, and so are stores, strategists and files. The first node leads; every node votes.
 type town struct {
 	t         *testing.T
-	upgrading atomic.Bool // the newest cluster version is not active
+	upgrading atomic.Bool         // the newest cluster version is not active
+	region    protocol.RegionInfo // that each node registers, without what its strategy file adds
+	offers    bool                // further nodes register only what they offer
 
 	mu      sync.Mutex // guards all below
+	history []offered
 	nodes   []*resident
 	machine *coordinator.Machine
 	index   uint64
 	answers map[uint64]coordinator.Answer
 	away    map[sharding.NodeID]bool
+}
+
+// offered is a registration that follows a node's start, with the number of the strategy that it met.
+type offered struct {
+	offer session.Offer
+	seq   uint64
 }
 
 // resident is one node of a town.
@@ -80,6 +88,7 @@ type resident struct {
 func newTown(t *testing.T) *town {
 	return &town{
 		t:       t,
+		region:  protocol.RegionInfo{Type: "ledger", NumShards: 8, Hosts: true},
 		machine: coordinator.New(coordinator.Config{Self: sharding.Member{Node: "a"}}),
 		answers: map[uint64]coordinator.Answer{},
 		away:    map[sharding.NodeID]bool{},
@@ -141,6 +150,7 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 		ReleaseFile: filepath.Join(dir, "builtins"),
 		Patience:    patience,
 		Count:       r.count,
+		Refuse:      func(config.Type, *problem.Error) { log.Error("the node ends") },
 		Logger:      log,
 	})
 	w.t.Cleanup(func() {
@@ -160,7 +170,13 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 		w.found()
 	}
 	filed := session.StrategyFiled{Strategy: spec, Findings: PolicyOf(cfg.Types[0])}
-	w.step(coordinator.Received{From: r.self, Message: registration(filed)})
+	filed.TypeOffer = r.files.types[0].typeOffer()
+	if w.offers {
+		filed.TypeOffer = r.Offer(w.region)
+	}
+	if filed.Offer != session.Undecided {
+		r.register(filed)
+	}
 	return r, nil
 }
 
@@ -179,10 +195,23 @@ func (w *town) found() {
 	}}})
 }
 
-func registration(f session.StrategyFiled) *protocol.Register {
-	return &protocol.Register{Info: protocol.NodeInfo{MaxWire: protocol.Version}, Regions: []protocol.RegionInfo{
-		{Type: "ledger", NumShards: 8, Hosts: true, Strategy: f.Strategy, Findings: f.Findings, Rejection: f.Rejection},
-	}}
+// register does what the session does. The caller holds town.mu.
+func (r *resident) register(f session.StrategyFiled) {
+	g := r.town.region
+	g.Strategy, g.Findings, g.Rejection = f.Strategy, f.Findings, f.Rejection
+	g.Hosts = f.Offer == session.Offered || f.Offer == session.OfferedOnceActivated && r.Activated()
+	g.Findings.Enforce = g.Findings.Enforce || f.EnforcesByDefault && r.Activated()
+	m := &protocol.Register{Info: protocol.NodeInfo{MaxWire: protocol.Version}, Regions: []protocol.RegionInfo{g}}
+	if g.Persistence != "" {
+		m.Info.Store = r.server
+	}
+	r.town.step(coordinator.Received{From: r.self, Message: m})
+}
+
+func (w *town) offered() []offered {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.history)
 }
 
 // step gives the coordinator one event, and carries out what comes of it. The caller holds mu.
@@ -242,10 +271,19 @@ func (r *resident) Stopping() bool   { return false }
 func (r *resident) Registered() bool { return true }
 func (r *resident) Activated() bool  { return !r.town.upgrading.Load() }
 
+func (r *resident) Version() uint8 {
+	if r.Activated() {
+		return protocol.Version
+	}
+	return protocol.Version - 1
+}
+
 func (r *resident) Filed(filed session.StrategyFiled) {
 	r.town.mu.Lock()
 	defer r.town.mu.Unlock()
-	r.town.step(coordinator.Received{From: r.self, Message: registration(filed)})
+	now, _ := r.town.machine.State().Strategy("ledger")
+	r.town.history = append(r.town.history, offered{filed.Offer, now.Seq})
+	r.register(filed)
 }
 
 func (r *resident) AskLeader(ctx context.Context, method string, body []byte) ([]byte, error) {
@@ -370,13 +408,6 @@ func put(t *testing.T, path string, data []byte) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(path+".new", data, 0o600))
 	require.NoError(t, os.Rename(path+".new", path))
-}
-
-func kindOf(err error) problem.Kind {
-	if p, ok := errors.AsType[*problem.Error](err); ok {
-		return p.Kind
-	}
-	return ""
 }
 
 // logBuffer is a log that may be read while it is written.

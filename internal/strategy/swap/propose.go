@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/fxamacker/cbor/v2"
-
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
@@ -47,12 +45,9 @@ func (s *Service) propose(ctx context.Context, p Proposal, g *gate, inheritsConf
 	if err != nil {
 		return nil, err
 	}
-	body, err := cbor.Marshal(p)
-	if err != nil {
-		return nil, err
-	}
-	_, err = s.cluster.AskLeader(ctx, CallPropose, body)
-	return append(findingsOf(warnings), found...), err
+	p.Force = g.force
+	more, err := s.ask(ctx, CallPropose, p)
+	return slices.Concat(findingsOf(warnings), found, more), err
 }
 
 // notAdmitted turns the error of an admission into a problem with its findings. Any other error, as when the caller

@@ -22,7 +22,7 @@ type Request struct {
 	Config json.RawMessage // a JSON object
 	Limits *Limits
 	Shadow bool // the strategy runs beside the one in force, without effect
-	Force  bool // findings only warn, even if the type enforces
+	Force  bool // findings and undeclared metrics only warn, and shards may leave their Require
 	// Signatures are of the module, over trust.Message.
 	Signatures []trust.Signature
 }

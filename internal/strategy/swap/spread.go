@@ -24,17 +24,18 @@ type spreading struct {
 	spec   protocol.StrategySpec
 	wasm   []byte // empty: this node has the module, or fetches it
 	change coordinator.Request
+	check  *ruleCheck         // nil for a shadow
 	stored chan rollout.Event // from the other voters
 }
 
 // spread admits a module, has a majority of the voters store it, and then orders the change that puts it to use.
 func (s *Service) spread(
-	ctx context.Context, spec protocol.StrategySpec, wasm []byte, change coordinator.Request,
+	ctx context.Context, spec protocol.StrategySpec, wasm []byte, change coordinator.Request, check *ruleCheck,
 ) error {
 	if err := s.raft.Leads(); err != nil {
 		return err
 	}
-	sp := &spreading{s: s, spec: spec, wasm: wasm, change: change, stored: make(chan rollout.Event, 16)}
+	sp := &spreading{s: s, spec: spec, wasm: wasm, change: change, check: check, stored: make(chan rollout.Event, 16)}
 	m := rollout.New(s.cfg.Server, rollout.Mutations{})
 	todo := m.Step(rollout.Began{})
 	for {
@@ -85,6 +86,8 @@ func (sp *spreading) do(ctx context.Context, c rollout.Command) rollout.Event {
 		_, err := s.modules.Put(sp.wasm)
 		if err != nil {
 			err = s.notKept(err)
+		} else if sp.check != nil { // it loads the module from the store
+			err = s.checkRules(ctx, sp.check, sp.spec)
 		}
 		return rollout.Stored{Server: c.Server, Err: err}
 	case rollout.CountVoters:

@@ -19,11 +19,17 @@ import (
 // here, so that a bad one ends the start and not the first decision.
 func (s *Service) Start(ctx context.Context, entry config.Type) (protocol.StrategySpec, error) {
 	spec, err := s.startSpec(ctx, entry)
-	if err == nil {
-		s.files.types = append(s.files.types, &filed{entry: entry, spec: spec})
-		s.named.Store(sharding.TypeName(entry.Name), digest.Digest(spec.Digest))
+	if err != nil {
+		return spec, err
 	}
-	return spec, err
+	f := &filed{entry: entry, spec: spec}
+	_, f.first.examined = s.cfg.BuiltinName(spec.Digest)
+	if _, isFile := entry.StrategyPath(); isFile && !f.first.examined {
+		s.examine(ctx, f)
+	}
+	s.files.types = append(s.files.types, f)
+	s.named.Store(f.typ(), digest.Digest(spec.Digest))
+	return spec, nil
 }
 
 func (s *Service) startSpec(ctx context.Context, entry config.Type) (protocol.StrategySpec, error) {

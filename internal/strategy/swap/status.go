@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -50,6 +51,8 @@ type Status struct {
 	GoalAge  time.Duration           `cbor:"26,keyasint,omitempty"`
 	// DefaultFuel is that of a rebalance at the cluster's present size.
 	DefaultFuel uint64 `cbor:"27,keyasint,omitempty"`
+	// ModuleFiled says that the file of some node names the very module of Spec.
+	ModuleFiled bool `cbor:"28,keyasint,omitempty"`
 }
 
 // FuelLimit returns the limit of a rebalance by the type's strategy or its shadow.
@@ -130,6 +133,9 @@ func (s *Service) All(ctx context.Context) ([]Status, error) {
 	if err := decoding.Unmarshal(body, &all); err != nil {
 		return nil, fmt.Errorf("strategies: %w", err)
 	}
+	for i := range all {
+		s.addUndeclared(&all[i])
+	}
 	return all, nil
 }
 
@@ -190,6 +196,9 @@ func (s *Service) serveStatus() ([]byte, error) {
 				Findings:  m.Findings(t),
 				Rejected:  m.State().RejectedFiles(t),
 			}
+			one.ModuleFiled = slices.ContainsFunc(m.State().Filed(t), func(f metadata.Filed) bool {
+				return f.Spec.Digest == v.Spec.Digest
+			})
 			shards, _ := m.State().NumShards(t)
 			one.DefaultFuel = uint64(host.Limits{}.FuelFor(nodes, int(shards), 0))
 			if f, failed := m.LastFailure(t); failed {
@@ -200,6 +209,7 @@ func (s *Service) serveStatus() ([]byte, error) {
 	})
 	for i := range all {
 		s.addSeen(&all[i], &views[i])
+		s.addUndeclared(&all[i])
 		all[i].Goal, all[i].GoalAge = s.Strategist.Goal(all[i].Type, term)
 		all[i].Shadow = s.shadowOf(all[i].Type, term, &views[i])
 	}

@@ -5,11 +5,13 @@
 //
 //  1. A change comes in at any node, in one of three ways. Swap, Promote, Rollback and EndShadow take requests, from
 //     the command line or by HTTP (request.go, choice.go). WatchFiles sees changes of a module's file and of node.toml
-//     (files.go, reload.go, filechange.go). Start takes what the files say when the node starts (start.go).
+//     (files.go, reload.go, filechange.go). Start takes what the files say when the node starts (start.go,
+//     first.go).
 //  2. That node proposes the change (propose.go): it judges whether node.toml trusts the module (package registry),
 //     admits the module, which examines and compiles it, keeps it, rehearses it (gate.go), and asks the leader.
 //  3. The leader decides (decide.go): it judges and admits the module too, spreads it over a majority of the voters
-//     (spread.go), and orders one entry in the replicated log. A step that fails leaves the old strategy in force.
+//     (spread.go), checks that no shard leaves its Require (terms.go), and orders one entry in the replicated log. A
+//     step that fails leaves the old strategy in force.
 //  4. Every raft server that applies the entry prepares the strategy (prepare.go), so that the next leader has it
 //     ready. A server that lacks the module gets it from another node.
 //
@@ -29,6 +31,7 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/logging"
+	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/session"
@@ -47,6 +50,8 @@ type Cluster interface {
 	Registered() bool
 	// Activated says that the newest cluster version is active, so no node can return to an earlier release.
 	Activated() bool
+	// Version returns the active cluster version, or 0 until this node's first lease.
+	Version() uint8
 	// Filed tells the leader what this node's files say of a type's strategy.
 	Filed(session.StrategyFiled)
 	// AskLeader makes a call to the node that leads, which may be this one, and waits out an election. A failure that
@@ -94,6 +99,7 @@ type Config struct {
 
 	Patience time.Duration // for a change that comes from a file
 	Count    func(t sharding.TypeName, o FileOutcome)
+	Refuse   func(config.Type, *problem.Error) // ends the node, whose file cannot create this type
 	Logger   *slog.Logger
 }
 
@@ -115,6 +121,8 @@ type Service struct {
 
 	files files    // Start's, then WatchFiles'
 	named sync.Map // type → the digest.Digest that this node's files name
+
+	undeclared sync.Map // policyKey → the text of the finding unknown-metric
 
 	looks   sync.WaitGroup // for signatures, beside the coordinator's goroutine
 	looking context.Context

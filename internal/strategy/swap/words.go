@@ -31,6 +31,22 @@ func hintOf(err error) string {
 	return ""
 }
 
+// withHint returns the reason of an error with its next step. Findings have their own.
+func withHint(err error) string {
+	if p, ok := errors.AsType[*problem.Error](err); ok && p.Hint != "" && len(p.Findings) == 0 {
+		return p.Detail + "; " + p.Hint
+	}
+	return reasonOf(err)
+}
+
+// kindOf returns the kind of a problem, or "" for any other error.
+func kindOf(err error) problem.Kind {
+	if p, ok := errors.AsType[*problem.Error](err); ok {
+		return p.Kind
+	}
+	return ""
+}
+
 // bounded makes a text, which a module may have written, short and valid UTF-8.
 func bounded(text string) string {
 	const most = 600

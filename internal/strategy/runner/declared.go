@@ -1,0 +1,185 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Declared is what a policy asks of its type, as the checks before a change of strategy need it. It is empty for any
+// other strategy.
+type Declared struct {
+	Require []pluginapi.Term // at most pluginapi.MaxTerms
+	Metrics []string         // that its limits and balances name
+}
+
+// Declared loads a strategy that this node may run, and returns DeclaredBy of it.
+func (s *Strategist) Declared(
+	ctx context.Context, t sharding.TypeName, spec protocol.StrategySpec, in *pluginapi.Snapshot,
+) (Declared, error) {
+	if _, _, isBuiltin := builtin(spec.Digest); isBuiltin || spec.Digest == [32]byte{} {
+		return Declared{}, nil
+	}
+	s.mu.Lock()
+	l := s.start(spec)
+	s.mu.Unlock()
+	defer s.release(l)
+	select {
+	case <-l.done:
+	case <-ctx.Done():
+		return Declared{}, ctx.Err()
+	}
+	if l.err != nil {
+		return Declared{}, fmt.Errorf("strategy %s of %s: %w", spec.Source, t, l.err)
+	}
+	return DeclaredBy(ctx, l.strategy, in)
+}
+
+// DeclaredBy evaluates a policy for the nodes and shards of a snapshot.
+func DeclaredBy(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snapshot) (d Declared, err error) {
+	if len(in.Nodes) == 0 {
+		in = OneNode(in.Type, len(in.Owners), pluginapi.Node{})
+	}
+	terms, err := retryTimeouts(func() (*pluginapi.Terms, error) { return strategy.Terms(ctx, in) })
+	if err != nil {
+		return d, err
+	}
+	if terms == nil {
+		d.Require = requireOfGoal(ctx, strategy, in)
+		return d, ctx.Err()
+	}
+	for _, term := range terms.List {
+		switch term.Kind {
+		case pluginapi.TermRequire:
+			d.Require = append(d.Require, term)
+		case pluginapi.TermLimit, pluginapi.TermBalance:
+			if term.Of != "" && !strings.HasPrefix(term.Of, "#") && !slices.Contains(d.Metrics, term.Of) {
+				d.Metrics = append(d.Metrics, term.Of)
+			}
+		default:
+		}
+	}
+	return d, nil
+}
+
+// OneNode returns a cluster in which a node with the labels of like owns all shards.
+func OneNode(typ string, shards int, like pluginapi.Node) *pluginapi.Snapshot {
+	node := pluginapi.Node{
+		Name: like.Name, Zone: like.Zone, Roles: like.Roles, Tags: like.Tags, Weight: like.Weight,
+		State: pluginapi.StateUp,
+	}
+	if node.Name == "" {
+		node.Name, node.Weight = "unlabelled", 100
+	}
+	return &pluginapi.Snapshot{
+		Type: typ, Nodes: []pluginapi.Node{node}, Candidates: []int{0}, Owners: make([]uint32, shards),
+	}
+}
+
+// retryTimeouts makes a call up to three times, because a busy machine causes timeouts.
+func retryTimeouts[T any](call func() (T, error)) (result T, err error) {
+	for range 3 {
+		result, err = call()
+		if !errors.Is(err, host.ErrBudget) {
+			break
+		}
+	}
+	return result, err
+}
+
+// requireOfGoal derives the rules of a policy built with v0.9.0, which exports no terms. Its goal shows a Require only
+// once that is broken, so each trial puts all shards on one node. A node without labels comes first, to find a rule
+// that all present nodes meet. If there are more nodes than trials, those with the same labels share one.
+func requireOfGoal(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snapshot) (rules []pluginapi.Term) {
+	groups, index := [][]int{nil}, map[string]int{}
+	for n, node := range in.Nodes {
+		labels := node.Name
+		if len(in.Nodes) >= pluginapi.MaxTerms {
+			labels = fmt.Sprintf("%q %q %q", node.Zone, node.Roles, node.Tags)
+		}
+		if index[labels] == 0 {
+			index[labels], groups = len(groups), append(groups, nil)
+		}
+		groups[index[labels]] = append(groups[index[labels]], n)
+	}
+	for _, group := range groups[:min(len(groups), pluginapi.MaxTerms)] {
+		var like pluginapi.Node
+		if group != nil {
+			like = in.Nodes[group[0]]
+		}
+		trial := OneNode(in.Type, len(in.Owners), like)
+		goal, err := retryTimeouts(func() (*pluginapi.Goal, error) { return strategy.Goal(ctx, trial) })
+		if err != nil || goal == nil { // the rehearsal reports a goal that fails
+			break
+		}
+		if !slices.ContainsFunc(goal.Unmet, func(text string) bool { return strings.Contains(text, "Require forbids") }) {
+			continue
+		}
+		rule := pluginapi.Term{
+			Kind: pluginapi.TermRequire, Nodes: slices.Repeat([]uint64{1}, len(in.Nodes)),
+			Shards: make([]byte, (len(in.Owners)+7)/8),
+		}
+		for _, n := range group {
+			rule.Nodes[n] = 0
+		}
+		for _, shard := range goal.Unplaceable {
+			rule.Shards[shard/8] |= 1 << (shard % 8)
+		}
+		rules = append(rules, rule)
+	}
+	return rules
+}
+
+// Freed returns the shards that next releases from the rules of d: it permits a node that d forbids, or has no rule for
+// the shard at all, and so would permit any node that joins. Both were evaluated for in. node is one such node of the
+// first shard that has one, or "".
+func (d Declared) Freed(next Declared, in *pluginapi.Snapshot) (shards []uint32, node string) {
+	opened := map[[2]uint64]int{} // by the rules of a shard: the index of such a node, or -1
+	for shard := range uint32(len(in.Owners)) {
+		rules := [2]uint64{d.rulesOf(shard), next.rulesOf(shard)}
+		if rules[0] == 0 {
+			continue
+		}
+		n, known := opened[rules]
+		if !known {
+			n = len(in.Nodes) - 1
+			for n >= 0 && (d.permits(rules[0], n) || !next.permits(rules[1], n)) {
+				n--
+			}
+			opened[rules] = n
+		}
+		if n >= 0 && node == "" {
+			node = in.Nodes[n].Name
+		}
+		if n >= 0 || rules[1] == 0 {
+			shards = append(shards, shard)
+		}
+	}
+	return shards, node
+}
+
+// rulesOf returns a bit for each rule that applies to a shard.
+func (d Declared) rulesOf(shard uint32) (rules uint64) {
+	for i := range d.Require {
+		if d.Require[i].Selects(shard) {
+			rules |= 1 << i
+		}
+	}
+	return rules
+}
+
+func (d Declared) permits(rules uint64, node int) bool {
+	for i := range d.Require {
+		if rules>>i&1 != 0 && d.Require[i].Nodes[node] == 0 {
+			return false
+		}
+	}
+	return true
+}

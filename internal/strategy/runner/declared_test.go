@@ -1,0 +1,58 @@
+package runner
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/pluginapi/policy"
+)
+
+// evenInEU keeps the even shards in the zone eu.
+type evenInEU struct{}
+
+func (evenInEU) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Name: "eu", Require: []policy.Rule{{
+		Nodes:  func(n *pluginapi.Node) bool { return n.Zone == "eu" },
+		Shards: func(shard uint32) bool { return shard%2 == 0 },
+	}}}
+}
+
+// goalOnly hides the terms of a policy, as a module of v0.9.0 does.
+type goalOnly struct {
+	pluginapi.Strategy
+	pluginapi.GoalStater
+}
+
+func TestRulesOfAGoalAreThoseOfTheTerms(t *testing.T) {
+	for _, c := range []struct{ nodes, inEU int }{{0, 0}, {3, 3}, {3, 2}, {200, 150}} {
+		in := &pluginapi.Snapshot{Type: "t", Owners: make([]uint32, 5)}
+		for n := range c.nodes {
+			node := pluginapi.Node{Name: fmt.Sprintf("n%03d", n), Zone: "us", Weight: 100, State: pluginapi.StateUp}
+			if n < c.inEU {
+				node.Zone = "eu"
+			}
+			in.Nodes, in.Candidates = append(in.Nodes, node), append(in.Candidates, n)
+		}
+		declared := func(impl pluginapi.Strategy) Declared {
+			s, err := host.NewNative("eu", impl, nil)
+			require.NoError(t, err)
+			d, err := DeclaredBy(t.Context(), s, in)
+			require.NoError(t, err)
+			return d
+		}
+		eu := policy.Strategy[evenInEU]{}
+		terms, goal := declared(eu), declared(goalOnly{eu, eu})
+		for _, pair := range [][2]Declared{{terms, goal}, {goal, terms}} {
+			shards, _ := pair[0].Freed(pair[1], in)
+			assert.Empty(t, shards, c)
+			shards, node := pair[0].Freed(Declared{}, in)
+			assert.Equal(t, []uint32{0, 2, 4}, shards, c)
+			assert.Equal(t, c.inEU < c.nodes, node != "", c)
+		}
+	}
+}

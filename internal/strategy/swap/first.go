@@ -1,0 +1,170 @@
+package swap
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/placement/session"
+	"github.com/droverhq/drover/internal/protocol"
+)
+
+// A new type takes the strategy of the first host that registers, and its shards may be allocated by hash until that
+// entry is applied. Neither will do for a policy with a Require or a search. A node with such a file therefore asks the
+// leader before it registers:
+//
+//   - If the type has a strategy, the file changes nothing, and the node registers as usual.
+//   - A Require for a new type with standbys ends the node.
+//   - A search waits for cluster version 14. Until then, the node is no host of the type.
+//   - With a Require, the node registers as no host, proposes the policy, and hosts the type once that is active. A
+//     worker type needs no such step: the leader proposes its strategy before any worker can join.
+
+const (
+	// firstPoll is the time between two looks at a type that is about to get its first strategy.
+	firstPoll = 50 * time.Millisecond
+	// refusalDelay keeps a refused node running, so that those that started with it still find a leader to ask.
+	refusalDelay = 3 * time.Second
+)
+
+// first is what decides whether a file may give a type its first strategy.
+type first struct {
+	region   protocol.RegionInfo
+	offer    session.Offer
+	examined bool // a module that is named by its digest is examined only for a new type
+	search   bool
+	require  bool
+	due      time.Time // of the next look
+	refuseAt time.Time
+}
+
+// Offer returns how the session is to register a region at first. It follows Start.
+func (s *Service) Offer(g protocol.RegionInfo) (offer session.TypeOffer) {
+	for _, f := range s.files.types {
+		if f.typ() != g.Type {
+			continue
+		}
+		f.first.region = g
+		if (g.Hosts || g.Workers != nil) && (!f.first.examined || f.first.search || f.first.require) {
+			f.first.offer = session.Undecided
+		}
+		offer = f.typeOffer()
+	}
+	return offer
+}
+
+func (f *filed) typeOffer() session.TypeOffer {
+	return session.TypeOffer{Offer: f.first.offer, EnforcesByDefault: f.entry.OnFinding == ""}
+}
+
+// examine reads the terms of a file's strategy, and reports metrics that the type lacks.
+func (s *Service) examine(ctx context.Context, f *filed) {
+	f.first.examined = true
+	wasm, err := s.Strategist.AllowedModule(ctx, f.typ(), f.spec.Digest)
+	if err != nil {
+		return // the leader reports it as missing
+	}
+	d, err := s.Strategist.Declared(ctx, f.typ(), f.spec, Alone(s.cfg.File, f.entry))
+	if err != nil {
+		s.log.Warn("cannot read the terms of a policy", "type", f.entry.Name, "strategy", f.spec.Source, "error", err)
+	}
+	f.first.search, f.first.require = host.HasSearch(wasm), len(d.Require) > 0
+	if lack := UndeclaredMetrics(f.entry, d); lack != nil {
+		s.noteUndeclared(f.typ(), f.spec, lack)
+		s.log.Error(lack.Detail+"; it goes by the number of shards instead", "event", "strategy_metric_undeclared",
+			"type", f.entry.Name, "strategy", f.spec.Source, "hint", lack.Hint)
+	}
+}
+
+// decideOffer takes the next step for a type that this node does not offer yet. It returns the time until the next.
+func (w *files) decideOffer(ctx context.Context, f *filed) time.Duration {
+	ask, cancel := context.WithTimeout(ctx, driftEvery)
+	present, err := w.s.Of(ask, f.typ())
+	cancel()
+	switch {
+	case err != nil && kindOf(err) != problem.UnknownType:
+		return firstPoll
+	case present.Seq > 0:
+		w.setOffer(f, session.Offered, nil)
+		return 0
+	case !f.first.examined:
+		w.s.examine(ctx, f)
+	}
+	g := &f.first.region
+	if f.first.require && (g.MostStandbys() > 0 || g.MinReplicas > 1) {
+		return w.refuseType(f)
+	}
+	offer := session.Offered
+	switch {
+	case f.first.require && g.Hosts:
+		offer = session.Withheld
+	case f.first.search:
+		offer = session.OfferedOnceActivated
+	}
+	version := w.s.cluster.Version()
+	switch {
+	case f.first.search && version != 0 && version < protocol.VersionOfSafeDefaults:
+		w.setOffer(f, offer, errSearchTooEarly)
+		return driftEvery
+	case offer != session.Withheld || version == 0 || err != nil: // the leader proposes it, or has yet to hear of it
+		w.setOffer(f, offer, nil)
+		return firstPoll
+	}
+	err = w.proposeFirst(ctx, f)
+	switch {
+	case err == nil:
+		return 0
+	case kindOf(err) == problem.Conflict || ctx.Err() != nil: // another node was quicker
+		return firstPoll
+	}
+	w.setOffer(f, offer, err)
+	if isPassing(err) {
+		return proposeAgain
+	}
+	return proposeAgainMost
+}
+
+// proposeFirst asks the leader for a type's first strategy, which is not rehearsed.
+func (w *files) proposeFirst(ctx context.Context, f *filed) error {
+	ctx, cancel := context.WithTimeout(ctx, w.s.cfg.Patience)
+	defer cancel()
+	wasm, err := w.s.registry.Strategy(ctx, f.spec.Digest)
+	if err == nil {
+		_, err = w.s.ask(ctx, CallPropose, Proposal{
+			Type: f.typ(), Spec: f.spec, Module: wasm, Signatures: w.s.modules.Signatures(f.spec.Digest),
+			Cause: protocol.CauseFile,
+		})
+	}
+	return err
+}
+
+// setOffer tells the session and the log of a change. why, unless nil, keeps the type from starting.
+func (w *files) setOffer(f *filed, offer session.Offer, why error) {
+	var rejection protocol.Rejection
+	if why != nil {
+		rejection.Reason = bounded(withHint(why))
+	}
+	if offer == f.first.offer && rejection == f.rejection {
+		return
+	}
+	if why != nil {
+		w.s.log.Error("the shards of a new type wait, because its strategy cannot become active yet",
+			"event", "strategy_withheld", "type", f.entry.Name, "file", f.spec.Source,
+			"error", reasonOf(why), "hint", hintOf(why))
+	}
+	f.first.offer, f.rejection = offer, rejection
+	w.announce(f)
+}
+
+// refuseType ends the node after refusalDelay, unless another one gives the type a strategy meanwhile.
+func (w *files) refuseType(f *filed) time.Duration {
+	why := RequireWithStandbys(f.typ())
+	if f.first.refuseAt.IsZero() {
+		f.first.refuseAt = time.Now().Add(refusalDelay)
+		w.s.log.Error(fmt.Sprintf("cannot create type %s: %s", f.typ(), why.Detail), "hint", why.Hint)
+		return refusalDelay
+	}
+	w.s.cfg.Refuse(f.entry, why)
+	return proposeAgainMost
+}

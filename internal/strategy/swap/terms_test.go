@@ -1,0 +1,244 @@
+package swap
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/session"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// policy returns a module that states these terms, which fit a cluster of one node and eight shards.
+func policy(t *testing.T, terms ...pluginapi.Term) []byte {
+	t.Helper()
+	wasm, err := os.ReadFile("testdata/terms.wasm")
+	require.NoError(t, err)
+	out := pluginapi.AppendTerms(nil, &pluginapi.Terms{List: terms})
+	require.Less(t, len(out), 256)
+	copy(wasm[bytes.Index(wasm, []byte("????")):], append([]byte{byte(len(out))}, out...))
+	return wasm
+}
+
+// rule is a Require for the shards whose bits are set. permits is 1 if the node meets it.
+func rule(shards byte, permits uint64) pluginapi.Term {
+	return pluginapi.Term{Kind: pluginapi.TermRequire, Nodes: []uint64{permits}, Shards: []byte{shards}}
+}
+
+func balance(of string) pluginapi.Term {
+	return pluginapi.Term{Kind: pluginapi.TermBalance, Of: of, Nodes: []uint64{1}}
+}
+
+// fileOf returns a configuration whose strategy is a file with this module.
+func fileOf(t *testing.T, wasm []byte) *config.Config {
+	path := filepath.Join(t.TempDir(), "mine.wasm")
+	put(t, path, wasm)
+	cfg := file(path)
+	cfg.Types[0].Shards = 8
+	return cfg
+}
+
+func (r *resident) swapTo(wasm []byte, force bool) error {
+	_, _, err := r.Swap(r.town.t.Context(), Request{Type: "ledger", Module: wasm, Force: force})
+	return err
+}
+
+// markWorked lets a rollback return to the active strategy.
+func (w *town) markWorked() {
+	seq := w.all()[0].now().Seq
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.step(coordinator.Committed{Index: w.next(), Term: 1, Entry: &protocol.Entry{
+		Kind: protocol.KindStrategyOutcome, StrategyOutcome: &protocol.StrategyOutcome{Type: "ledger", Seq: seq},
+	}})
+}
+
+func TestLeavingARuleNeedsForce(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		next   []byte
+		shards string // that leave
+	}{
+		"no terms":       {variant(t, 1), ": 0-2, 7"},
+		"no rule":        {policy(t, balance("#shards")), ": 0-2, 7"},
+		"a further node": {policy(t, rule(0b111, 1), rule(0x80, 1)), "permits a, for example: 0-2"},
+		"fewer shards":   {policy(t, rule(0b011, 0), rule(0x80, 1)), ": 2"},
+		"a rule all met": {policy(t, rule(0b111, 0)), "has no Require for them: 7"},
+		"another term":   {policy(t, rule(0b111, 0), rule(0x80, 1), balance("#bytes")), ""},
+		"stricter":       {policy(t, rule(0xff, 0)), ""},
+	} {
+		for _, promote := range []bool{false, true} {
+			a := newTown(t).add("a", fileOf(t, policy(t, rule(0b111, 0), rule(0x80, 1))))
+			change := func(force bool) error { return a.swapTo(c.next, force) }
+			if promote {
+				_, _, err := a.Swap(t.Context(), Request{Type: "ledger", Module: c.next, Shadow: true})
+				require.NoError(t, err, name)
+				change = func(force bool) error {
+					_, _, err := a.Promote(t.Context(), Selection{Type: "ledger", Force: force})
+					return err
+				}
+			}
+			err := change(false)
+			if c.shards != "" {
+				require.Equal(t, problem.RefusedStrategy, kindOf(err), name)
+				assert.Regexp(t, c.shards+"$", err.Error(), name)
+				assert.Contains(t, hintOf(err), "--force", name)
+				err = change(true)
+			}
+			require.NoError(t, err, name)
+			assert.Equal(t, digest.Of(c.next), digest.Digest(a.now().Spec.Digest), name)
+		}
+	}
+}
+
+func TestRollbackOutOfARuleNeedsForce(t *testing.T) {
+	t.Parallel()
+	w := newTown(t)
+	a := w.add("a", fileOf(t, variant(t, 1)))
+	w.markWorked()
+	require.NoError(t, a.swapTo(policy(t, rule(0b110, 1)), false))
+	_, err := a.Rollback(t.Context(), Selection{Type: "ledger"})
+	require.ErrorContains(t, err, ": 1-2")
+	assert.Contains(t, hintOf(err), "drover strategy rollback ledger --force")
+	now, err := a.Rollback(t.Context(), Selection{Type: "ledger", Force: true})
+	require.NoError(t, err)
+	assert.Equal(t, digest.Of(variant(t, 1)), digest.Digest(now.Spec.Digest))
+}
+
+func TestUnreadableRulesNeedForce(t *testing.T) {
+	t.Parallel()
+	a := newTown(t).add("a", fileOf(t, policy(t, pluginapi.Term{Kind: pluginapi.TermRequire})))
+	require.ErrorContains(t, a.swapTo(variant(t, 1), false), "cannot tell")
+	require.NoError(t, a.swapTo(variant(t, 1), true))
+}
+
+func TestChangedFileCannotLeaveARule(t *testing.T) {
+	t.Parallel()
+	cfg := fileOf(t, policy(t, rule(1, 1)))
+	cfg.Types[0].OnFinding = "warn"
+	a := newTown(t).add("a", cfg)
+	a.watch()
+	put(t, cfg.Types[0].Strategy, variant(t, 1))
+	a.awaitCount(FileRefused, 1)
+	assert.Contains(t, a.now().Rejected[0].Reason, "--force")
+	assert.EqualValues(t, 1, a.now().Seq)
+}
+
+func TestRequireIsRefusedWithStandbys(t *testing.T) {
+	t.Parallel()
+	for _, standbys := range []protocol.RegionInfo{{Standby: 1}, {DefaultStandby: true}} {
+		w := newTown(t)
+		w.region.Persistence = protocol.PersistEmbedded
+		w.region.Standby, w.region.DefaultStandby = standbys.Standby, standbys.DefaultStandby
+		a, strict := w.add("a", fileOf(t, variant(t, 1))), policy(t, rule(1, 1))
+		for _, force := range []bool{false, true} {
+			err := a.swapTo(strict, force)
+			require.Equal(t, problem.RefusedStrategy, kindOf(err))
+			assert.Regexp(t, "require.*Prefer.*standby = 0", hintOf(err))
+		}
+		require.NoError(t, a.Restore(t.Context(), "ledger", a.now().Spec, strict, nil), "the type has had it")
+	}
+}
+
+func TestUndeclaredMetric(t *testing.T) {
+	t.Parallel()
+	cfg := fileOf(t, policy(t, balance("cost")))
+	cfg.Types[0].Load.Metrics = []string{"players"}
+	a := newTown(t).add("a", cfg)
+	assert.True(t, a.log.contains("strategy_metric_undeclared"))
+	require.Len(t, a.now().Findings, 1)
+	assert.Equal(t, finding.UnknownMetric, a.now().Findings[0].Name)
+
+	limit := pluginapi.Term{Kind: pluginapi.TermLimit, Of: "mem", Nodes: []uint64{1}}
+	assert.Contains(t, hintOf(a.swapTo(policy(t, limit), false)), `load.metrics = ["players", "mem"]`)
+	require.NoError(t, a.swapTo(policy(t, balance("players"), balance("#traffic")), false))
+	assert.Empty(t, a.now().Findings)
+	require.NoError(t, a.swapTo(policy(t, limit), true))
+	assert.Len(t, a.now().Findings, 1)
+}
+
+// A rehearsal that lacks time is no verdict, and the default enforces for a changed file.
+func TestTimedOutRehearsalIsRepeated(t *testing.T) {
+	t.Parallel()
+	cfg := fileOf(t, variant(t, 1))
+	a, calls := newTown(t).add("a", cfg), 0
+	a.Rehearse = func(
+		context.Context, sharding.TypeName, protocol.StrategySpec, protocol.FindingPolicy,
+	) ([]finding.Finding, error) {
+		calls++
+		if calls <= 2 {
+			return nil, context.DeadlineExceeded
+		}
+		return nil, nil
+	}
+	require.Equal(t, problem.Unavailable, kindOf(a.swapTo(variant(t, 2), false)))
+	a.watch()
+	put(t, cfg.Types[0].Strategy, variant(t, 2))
+	a.awaitCount(FileDelayed, 1)
+	a.awaitDigest(digest.Of(variant(t, 2)))
+}
+
+// startNew starts the first node of a town as a real one does: the type is registered only as the node offers it.
+func startNew(w *town, cfg *config.Config) *resident {
+	w.offers = true
+	a := w.add("a", cfg)
+	a.watch()
+	return a
+}
+
+func TestFirstPolicyIsActiveBeforeTheTypeHasAHost(t *testing.T) {
+	t.Parallel()
+	w, wasm := newTown(t), policy(t, rule(1, 1))
+	a := startNew(w, fileOf(t, wasm))
+	require.Eventually(t, func() bool { return len(w.offered()) == 2 }, patience, poll)
+	assert.Equal(t, []offered{{session.Withheld, 0}, {session.Offered, 1}}, w.offered())
+	assert.Equal(t, digest.Of(wasm), digest.Digest(a.now().Spec.Digest))
+}
+
+func TestFirstSearchWaitsForActivation(t *testing.T) {
+	t.Parallel()
+	w := newTown(t)
+	w.upgrading.Store(true)
+	a := startNew(w, fileOf(t, linkedPolicy(t)))
+	require.Eventually(t, func() bool { return len(w.offered()) == 1 }, patience, poll)
+	assert.Equal(t, session.OfferedOnceActivated, w.offered()[0].offer)
+	assert.Zero(t, a.now().Seq)
+	assert.Contains(t, a.now().Rejected[0].Reason, "drover cluster upgrade --activate")
+}
+
+func TestOnlyANewTypeWithStandbysEndsANode(t *testing.T) {
+	t.Parallel()
+	w, cfg := newTown(t), fileOf(t, policy(t, rule(1, 1)))
+	w.region.Persistence, w.region.DefaultStandby = protocol.PersistEmbedded, true
+	a := startNew(w, cfg)
+	require.Eventually(t, func() bool { return a.log.contains("the node ends") }, patience, poll)
+	assert.Empty(t, w.offered())
+
+	w = newTown(t)
+	w.region.Persistence, w.region.DefaultStandby = protocol.PersistEmbedded, true
+	w.add("a", cfg)
+	w.offers = true
+	w.add("b", cfg).watch()
+	require.Eventually(t, func() bool { return len(w.offered()) == 1 }, patience, poll)
+	assert.Equal(t, []offered{{session.Offered, 1}}, w.offered())
+}
+
+func TestShardRangesAreBounded(t *testing.T) {
+	var odd []uint32
+	for i := range uint32(25) {
+		odd = append(odd, 2*i+1)
+	}
+	assert.Regexp(t, `^1, 3, .*, 39 and 5 more$`, shardRanges(odd))
+}
