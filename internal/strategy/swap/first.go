@@ -25,7 +25,7 @@ const (
 	// firstPoll is the time between two looks at a type that is about to get its first strategy.
 	firstPoll = 50 * time.Millisecond
 	// refusalDelay keeps a refused node running, so that those that started with it still find a leader to ask.
-	refusalDelay = 3 * time.Second
+	refusalDelay = 10 * time.Second
 )
 
 // first is what decides whether a file may give a type its first strategy.
@@ -39,6 +39,10 @@ type first struct {
 	refuseAt time.Time
 }
 
+func (f *first) conflictsWithStandbys() bool {
+	return f.require && f.region.Hosts && (f.region.MostStandbys() > 0 || f.region.MinReplicas > 1)
+}
+
 // Offer returns how the session is to register a region at first. It follows Start.
 func (s *Service) Offer(g protocol.RegionInfo) (offer session.TypeOffer) {
 	for _, f := range s.files.types {
@@ -48,6 +52,10 @@ func (s *Service) Offer(g protocol.RegionInfo) (offer session.TypeOffer) {
 		f.first.region = g
 		if (g.Hosts || g.Workers != nil) && (!f.first.examined || f.first.search || f.first.require) {
 			f.first.offer = session.Undecided
+		}
+		if f.first.conflictsWithStandbys() {
+			why := RequireWithStandbys(g.Type)
+			s.log.Warn(why.Detail+"; this node exits if the type is new", "hint", why.Hint)
 		}
 		offer = f.typeOffer()
 	}
@@ -91,13 +99,12 @@ func (w *files) decideOffer(ctx context.Context, f *filed) time.Duration {
 	case !f.first.examined:
 		w.s.examine(ctx, f)
 	}
-	g := &f.first.region
-	if f.first.require && (g.MostStandbys() > 0 || g.MinReplicas > 1) {
+	if f.first.conflictsWithStandbys() {
 		return w.refuseType(f)
 	}
 	offer := session.Offered
 	switch {
-	case f.first.require && g.Hosts:
+	case f.first.require && f.first.region.Hosts:
 		offer = session.Withheld
 	case f.first.search:
 		offer = session.OfferedOnceActivated

@@ -61,7 +61,8 @@ func (w *town) markWorked() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.step(coordinator.Committed{Index: w.next(), Term: 1, Entry: &protocol.Entry{
-		Kind: protocol.KindStrategyOutcome, StrategyOutcome: &protocol.StrategyOutcome{Type: "ledger", Seq: seq},
+		Term: 1, Kind: protocol.KindStrategyOutcome,
+		StrategyOutcome: &protocol.StrategyOutcome{Type: "ledger", Seq: seq},
 	}})
 }
 
