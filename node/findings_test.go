@@ -8,21 +8,23 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
 
-// An enforcing type refuses a failing strategy, also as a shadow. One that is forced in and then leaves a shard without
-// an owner is reverted.
+// By default, a type refuses a failing strategy, also as a shadow. One that is forced in and then leaves a shard
+// without an owner is reverted.
 func TestFindingsAreEnforced(t *testing.T) { bubble.Test(t, testFindingsAreEnforced) }
 
 func testFindingsAreEnforced(t *testing.T) {
 	f := newFleet(t)
 	c := f.config("a")
-	c.Types[0].OnFinding = "enforce"
 	a := f.start(c)
 	f.settled()
 	a.add(t, accountOn(3), 1)
@@ -51,13 +53,50 @@ func testFindingsAreEnforced(t *testing.T) {
 	a.add(t, accountOn(4), 1)
 }
 
+// Under cluster version 13, on_finding keeps its old default, and a new type gets no policy that carries a search.
+func TestSearchAndEnforcementBeginWithTheActivation(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.firstVersion = protocol.VersionOfSafeDefaults - 1
+		terms, err := os.ReadFile("../host/testdata/search/policy.wasm")
+		require.NoError(t, err)
+		search, err := os.ReadFile("../host/testdata/search/search.wasm")
+		require.NoError(t, err)
+		c, path := f.filed("a", host.Link(terms, search))
+		workers := config.DefaultType()
+		workers.Name, workers.Entity, workers.Strategy, workers.Budget = "job", config.EntityWorker, path, time.Minute
+		c.Types = append(c.Types, workers)
+		a := f.start(c)
+		f.settled()
+		bubble.Sleep(10 * time.Second)
+		a.awaitLog(t, "drover cluster upgrade --activate")
+		all, err := a.strategies.All(t.Context())
+		require.NoError(t, err)
+		require.Len(t, all, 1, "the worker type is left out")
+		assert.Zero(t, all[0].Seq)
+		assert.False(t, all[0].Policy.Enforce)
+		assert.Len(t, all[0].Rejected, 1)
+
+		_, err = a.admin.Activate(t.Context())
+		require.NoError(t, err)
+		bubble.Sleep(10 * time.Second)
+		all, err = a.strategies.All(t.Context())
+		require.NoError(t, err)
+		require.Len(t, all, 2)
+		for _, s := range all {
+			assert.Equal(t, path, s.Spec.Source)
+			assert.True(t, s.Policy.Enforce)
+			assert.Empty(t, s.Rejected)
+		}
+	})
+}
+
 // The rehearsal refuses a goal that fails. On the cluster, the failure is only shown.
 func TestGoalOnACluster(t *testing.T) { bubble.Test(t, testGoalOnACluster) }
 
 func testGoalOnACluster(t *testing.T) {
 	f := newFleet(t)
 	c := f.config("a")
-	c.Types[0].OnFinding = "enforce"
 	a := f.start(c)
 	f.settled()
 	for shard := range sharding.ShardID(4) {

@@ -338,7 +338,7 @@ func testWhatWasTakenBackStaysOut(t *testing.T) {
 	var paths []string
 	for _, name := range []string{"a", "b"} {
 		c, path := f.filed(name, one)
-		c.Types[0].MaxFailures = 1
+		c.Types[0].MaxFailures, c.Types[0].OnFinding = 1, "warn" // the rehearsal would refuse it
 		f.start(c)
 		paths = append(paths, path)
 	}

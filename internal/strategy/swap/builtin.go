@@ -2,11 +2,13 @@ package swap
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -43,7 +45,9 @@ func (s *Service) recordRelease() {
 	}
 }
 
-func builtinDigests() (text []byte) {
+// builtinDigests begins with the cluster version, so that each activation upgrades what an earlier one has left.
+func builtinDigests() []byte {
+	text := fmt.Appendf(nil, "version %d\n", protocol.Version)
 	for _, name := range strategies.Names() {
 		_, digits, _ := strategies.Builtin(name)
 		text = append(text, name+" "+digest.Prefix+digits+"\n"...)

@@ -89,7 +89,7 @@ func (w *files) tellDrift(ctx context.Context) {
 		_, hasNewer := w.newerBuiltin(now.Spec)
 		if !activated && hasNewer {
 			w.waits, w.drift = true, time.Now().Add(driftEvery)
-			if sameBuiltin(f.spec, now.Spec) || w.isOutdated(f, now.Spec, metadata.Drifts(f.spec, now.Spec)) {
+			if w.isOutdated(f, now.Spec, metadata.Drifts(f.spec, now.Spec)) {
 				continue
 			}
 		}
