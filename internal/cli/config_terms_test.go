@@ -17,7 +17,8 @@ func TestConfigCheckComparesAPolicyWithItsType(t *testing.T) {
 	wasm, err := os.ReadFile("../strategy/swap/testdata/terms.wasm")
 	require.NoError(t, err)
 	terms := pluginapi.AppendTerms(nil, &pluginapi.Terms{List: []pluginapi.Term{
-		{Kind: pluginapi.TermRequire, Nodes: []uint64{1}}, {Kind: pluginapi.TermBalance, Of: "cost", Nodes: []uint64{1}},
+		{Kind: pluginapi.TermRequire, Nodes: []uint64{1}},
+		{Kind: pluginapi.TermBalance, Of: "cost", Nodes: []uint64{1}},
 	}})
 	copy(wasm[bytes.Index(wasm, []byte("????")):], append([]byte{byte(len(terms))}, terms...))
 	c, entry := config.Default(), config.DefaultType()

@@ -43,8 +43,8 @@ func (d *Dir) RecordKind(_ context.Context, t sharding.TypeName, kind string) er
 	return SyncDir(d.path)
 }
 
-// HasRunWithout reports whether a node has been in a cluster with a data_dir, and has no record of a type there. A store
-// without any records is that of a release that kept none, and may have the type.
+// HasRunWithout reports whether a node has been in a cluster with a data_dir, and has no record of a type there.
+// A store without any records is that of a release that kept none, and may have the type.
 func HasRunWithout(dir string, node sharding.NodeID, t sharding.TypeName) bool {
 	_, errStore := os.Stat(filepath.Join(dir, "store"))
 	_, errKinds := os.Stat(filepath.Join(dir, kindsDir))

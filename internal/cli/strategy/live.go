@@ -290,7 +290,7 @@ func waitFlag(cmd *cobra.Command) *time.Duration {
 }
 
 func forceFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("force", false, "activate the strategy despite its findings, or although shards leave a Require")
+	return cmd.Flags().Bool("force", false, "activate the strategy despite its findings, or if shards leave a Require")
 }
 
 func checkWait(cmd *cobra.Command, wait time.Duration) error {

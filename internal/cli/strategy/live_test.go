@@ -51,7 +51,8 @@ func TestDriftLines(t *testing.T) {
 	require.Equal(t, []string{
 		"the file of node a names another release's module of the active strategy, builtin:hash (sha256:ab): it " +
 			"differs in module",
-		"the file of node b names other settings for the active strategy, builtin:hash (sha256:ab): it differs in config",
+		"the file of node b names other settings for the active strategy, builtin:hash (sha256:ab): it " +
+			"differs in config",
 	}, driftLines("builtin:hash", []spec.DriftView{old, other}))
 }
 

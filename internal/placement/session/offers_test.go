@@ -25,7 +25,8 @@ func TestOffers(t *testing.T) {
 		return nil
 	}
 	leading := func(active uint8) Event {
-		return DirectiveReceived{From: member("l"), Coordinator: true, Message: &protocol.Leading{Term: 1, Active: active}}
+		m := &protocol.Leading{Term: 1, Active: active}
+		return DirectiveReceived{From: member("l"), Coordinator: true, Message: m}
 	}
 	filed := func(o Offer) Event { return StrategyFiled{Type: "t", TypeOffer: TypeOffer{o, true}} }
 	assert.Nil(t, registered(leading(protocol.VersionOfSafeDefaults-1)))

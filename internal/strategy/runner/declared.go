@@ -119,7 +119,7 @@ func requireOfGoal(ctx context.Context, strategy *host.Strategy, in *pluginapi.S
 		if err != nil || goal == nil { // the rehearsal reports a goal that fails
 			break
 		}
-		if !slices.ContainsFunc(goal.Unmet, func(text string) bool { return strings.Contains(text, "Require forbids") }) {
+		if !strings.Contains(strings.Join(goal.Unmet, "\n"), "Require forbids") {
 			continue
 		}
 		rule := pluginapi.Term{

@@ -25,7 +25,7 @@ const (
 	// firstPoll is the time between two looks at a type that is about to get its first strategy.
 	firstPoll = 50 * time.Millisecond
 	// refusalDelay keeps a refused node running, so that those that started with it still find a leader to ask.
-	refusalDelay = 10 * time.Second
+	refusalDelay = 5 * time.Second
 )
 
 // first is what decides whether a file may give a type its first strategy.

@@ -86,7 +86,7 @@ func sameTerms(a, b protocol.StrategySpec) bool {
 	return a.Digest == b.Digest && bytes.Equal(a.Config, b.Config)
 }
 
-// checkMetrics refuses a policy whose metrics this node's file does not declare, or warns of it if the change is forced.
+// checkMetrics refuses a policy whose metrics this node's file does not declare. A forced change gets a warning.
 func (s *Service) checkMetrics(ctx context.Context, g *gate, next protocol.StrategySpec) ([]problem.Finding, error) {
 	entry, filed := s.cfg.File.Type(string(g.typ))
 	if !filed || sameTerms(g.active, next) {
