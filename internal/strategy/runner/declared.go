@@ -137,9 +137,9 @@ func requireOfGoal(ctx context.Context, strategy *host.Strategy, in *pluginapi.S
 	return rules
 }
 
-// Freed returns the shards that next releases from the rules of d: it permits a node that d forbids, or has no rule for
-// the shard at all, and so would permit any node that joins. Both were evaluated for in. node is one such node of the
-// first shard that has one, or "".
+// Freed returns the shards that next releases from the rules of d: it permits a node that d forbids, or has no rule
+// for the shard at all, and so would permit any node that joins. Both were evaluated for in. node is one such node of
+// the first shard that has one, or "".
 func (d Declared) Freed(next Declared, in *pluginapi.Snapshot) (shards []uint32, node string) {
 	opened := map[[2]uint64]int{} // by the rules of a shard: the index of such a node, or -1
 	for shard := range uint32(len(in.Owners)) {

@@ -12,8 +12,8 @@ import (
 )
 
 // A new type takes the strategy of the first host that registers, and its shards may be allocated by hash until that
-// entry is applied. Neither will do for a policy with a Require or a search. A node with such a file therefore asks the
-// leader before it registers:
+// entry is applied. Neither will do for a policy with a Require or a search. A node with such a file therefore asks
+// the leader before it registers:
 //
 //   - If the type has a strategy, the file changes nothing, and the node registers as usual.
 //   - A Require for a new type with standbys ends the node.
