@@ -432,8 +432,9 @@ var tables = []table{
 			},
 			{name: "digest", field: func(c *Config, i int) any { return &c.Types[i].Digest },
 				doc: "Pins the strategy, even a built-in one, to this sha256:... digest. The node rejects any " +
-					"other; if another is active while it leads, it allocates with builtin:hash and does not " +
-					"rebalance. Set it on every coordinator. Reloaded on SIGHUP."},
+					"other; if another is active while it leads, it does not rebalance, and allocates with " +
+					"builtin:hash unless that one may have a Require. Set it on every coordinator. Reloaded " +
+					"on SIGHUP."},
 			{name: "signing_keys", field: func(c *Config, i int) any { return &c.Types[i].SigningKeys },
 				doc: "Base64 Ed25519 public keys from 'drover strategy keygen'. If set, one of them must have " +
 					"signed the strategy ('drover strategy sign'), unless it is built in. Enforced and reloaded in " +

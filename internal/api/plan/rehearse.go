@@ -207,6 +207,15 @@ func (r *rehearsal) endRound() {
 	r.model.Rebalance()
 }
 
+// ReadTerms implements model.TermsReader. The other types are allocated by hash, without rules.
+func (r *rehearsal) ReadTerms(ask coordinator.AskTerms) (coordinator.TermsAnswered, error) {
+	reader, reads := r.Strategies.(model.TermsReader)
+	if reads && ask.Type == r.typ {
+		return reader.ReadTerms(ask)
+	}
+	return coordinator.TermsAnswered{Ask: ask.Ask, Terms: &scheduler.Terms{Status: protocol.RequireAbsent}}, nil
+}
+
 // Call implements Strategies.
 func (r *rehearsal) Call(ask coordinator.AskStrategy) (reply coordinator.StrategyAnswered, err error) {
 	if ask.Type != r.typ {

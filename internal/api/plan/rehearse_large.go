@@ -85,6 +85,7 @@ func callAtFullSize(
 		}
 	}
 	rebalance := coordinator.AskStrategy{Type: t, Spec: spec, Op: pluginapi.OpRebalance, Input: &in}
+	excused := 0 // shards that have no owner now, and may wait for a node that the policy permits
 	for _, ask := range []coordinator.AskStrategy{rebalance, allocate} {
 		reply, err := calls.Call(ask)
 		call := fmt.Sprintf("with %s and %s, %s", scheduler.Count(len(in.Nodes), "node"),
@@ -96,14 +97,22 @@ func callAtFullSize(
 			return finding.Finding{}, errTimeouts(spec)
 		case f != nil:
 			return finding.Finding{Name: finding.FailedCall, Detail: call + " failed: " + f.Detail}, nil
-		case slices.Contains(reply.Homes.Nodes, pluginapi.NoTarget):
-			return finding.Finding{Name: finding.Unallocated, Detail: call + " leaves shards without an owner"}, nil
+		}
+		for k, node := range reply.Homes.Nodes {
+			mayWait := reply.Terms != nil && in.Owners[ask.Shards[k]] == pluginapi.NoOwner
+			if node == pluginapi.NoTarget && !mayWait {
+				return finding.Finding{Name: finding.Unallocated, Detail: call + " leaves shards without an owner"}, nil
+			}
+		}
+		if reply.Terms != nil {
+			isOwned := func(owner uint32) bool { return owner != pluginapi.NoOwner }
+			excused = len(slices.DeleteFunc(slices.Clone(in.Owners), isOwned))
 		}
 	}
 	if s, has := calls.(subjects); has {
 		subject := s.Subject(&rebalance)
 		report := subject.Assess(&in)
-		if report != nil && report.Unplaceable > 0 {
+		if report != nil && report.Unplaceable > excused {
 			return finding.Finding{Name: finding.Unallocated, Detail: judge.Unplaceable(report.Unplaceable)}, nil
 		}
 	}
