@@ -19,6 +19,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/base/sys"
+	"github.com/droverhq/drover/internal/cluster/membership"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/testkit/bubble"
@@ -179,8 +180,9 @@ func (m *simMachine) start() {
 		defer close(p.done)
 		pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("node", m.name))) // for goroutines.txt
 		err := p.Run(ctx)
-		_, lostTells := errors.AsType[*dataplane.LostTellsError](err) // simTells.check decides whether that is allowed
-		if supervised || lostTells {
+		_, lostTells := errors.AsType[*dataplane.LostTellsError](err)                 // simTells.check decides whether that is allowed
+		keptReplicas := p.ending.Load() && errors.Is(err, membership.ErrReplicasLeft) // it is started with its disk
+		if supervised || lostTells || keptReplicas {
 			s.logf("EXIT of node %s: %v", m, err)
 		} else if !p.ending.Load() || err != nil && !p.killed.Load() {
 			s.failf("node %s has exited: %v", m, err)

@@ -139,7 +139,7 @@ func (s *simulation) checkRestore(b *simBackup) {
 	})
 	for _, w := range s.model.wallets {
 		_, state, err := w.inspect(s.ctx, m.api)
-		if s.ok() && (err != nil || !w.hadBetween(state, b.began, b.ended)) {
+		if s.ok() && (err != nil || !w.mayBeRestoredAs(state, b.began, b.ended)) {
 			w.failf("it is restored as %+v: error %v", state, err)
 		}
 	}

@@ -59,6 +59,7 @@ type walletModel struct {
 	id     string
 	writes []modelWrite // begins with the absence of a state
 	purged int          // the index of the last purge: the history has no state before it
+	purges []modelWrite // every attempt; acknowledged is never unless it has purged something
 	stored spec.EntityView
 }
 
@@ -258,6 +259,20 @@ func (w *walletModel) ask(ctx context.Context, o walletOrder) walletReceipt {
 		}
 		sleepIn(ctx, seeded.N(500*time.Millisecond))
 	}
+}
+
+// mayBeRestoredAs reports whether a backup of a period may give a state. A later purge leaves nothing of it.
+func (w *walletModel) mayBeRestoredAs(state modelState, from, to time.Time) bool {
+	empty := state == modelState{}
+	for _, purge := range w.purges {
+		switch {
+		case purge.began.After(to) && purge.acknowledged != never:
+			return empty
+		case empty && !purge.acknowledged.Before(from):
+			return true
+		}
+	}
+	return w.hadBetween(state, from, to)
 }
 
 // hadBetween reports whether the wallet may have had a state at some time in a period.

@@ -241,13 +241,14 @@ func (w *walletModel) purge(ctx context.Context) (string, error) {
 		return "", errSkipped
 	}
 	r := spec.PurgeRequest{Type: walletType, ID: w.id, AcceptDataLoss: true}
+	w.purges = append(w.purges, modelWrite{began: time.Now(), acknowledged: never})
 	outcome, err := w.repair("purge", modelState{}, func() (string, error) {
 		return change(ctx, w.api(), spec.Purge, r)
 	})
 	if err != nil || outcome != "purged" {
 		return outcome, err
 	}
-	w.purged = len(w.writes) - 1
+	w.purged, w.purges[len(w.purges)-1].acknowledged = len(w.writes)-1, time.Now()
 	v, err := client.Call(ctx, w.api(), spec.History, spec.HistoryRequest{Type: walletType, ID: w.id})
 	if err == nil && slices.ContainsFunc(v.States, func(s spec.PastStateView) bool { return s.Exists }) {
 		w.failf("a purge has left the history %+v", v.States)

@@ -182,7 +182,7 @@ const stableTerms = "terms that depend only on the configuration, a shard's numb
 
 // expectedOfPolicy has what the author of a policy can change. The search makes its decisions.
 var expectedOfPolicy = map[finding.Name]string{
-	finding.FailedCall:     "functions that answer for any node, even one without tags, and enough `fuel` for this size",
+	finding.FailedCall:     "functions that answer for any node, even without tags, and enough `fuel` for this size",
 	finding.Unallocated:    "a Require that some node meets: check its roles, tags and zones",
 	finding.NeverSettles:   stableTerms + ", and a Tolerance above the noise of the load",
 	finding.NeedlessMoves:  stableTerms + ", and a Tolerance above the noise of the load",

@@ -49,7 +49,9 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 		p.Limit = []policy.Limit{{Of: policy.Shards, Shards: lowest, Most: policy.Each(1)}}
 		p.Prefer = []policy.Rule{{Name: "near", Shards: func(s uint32) bool { return s%8 == 7 }, Nodes: inZone("z1")}}
 	case "gpu":
-		p.Require = []policy.Rule{{Name: "gpu", Shards: func(s uint32) bool { return s%4 == 0 }, Nodes: lacks("no-gpu")}}
+		p.Require = []policy.Rule{
+			{Name: "gpu", Shards: func(s uint32) bool { return s%4 == 0 }, Nodes: lacks("no-gpu")},
+		}
 	case "both":
 		p.Balance = []policy.Load{{Of: policy.Traffic}, {Of: policy.Bytes}}
 	case "four":
