@@ -13,8 +13,7 @@ func TestEveryKeyIsClassified(t *testing.T) {
 	// The cluster stores these, and refuses or reports a file that differs.
 	stored := strings.Fields(`sharding.lease_ttl type.name type.shards type.key_separator type.persistence
 		type.strategy type.config type.fuel type.budget type.memory type.min_replicas type.require type.prefer
-		type.colocate_with type.indexes type.feeds type.max_failures type.moves_per_pass type.on_finding
-		type.allow_findings`)
+		type.colocate_with type.indexes type.feeds type.max_failures type.moves_per_pass type.allow_findings`)
 	// These describe a node's own resources, paths and addresses.
 	localTables := strings.Fields(`tags gossip transport tls http postgres router routee log telemetry`)
 	local := strings.Fields(`raft.bootstrap_expect raft.heartbeat_timeout sharding.buffer_messages
@@ -42,8 +41,11 @@ func TestSharedKeysAreThoseThatANodeApplies(t *testing.T) {
 	assert.Contains(t, Shared(c, true), "backup.to")
 	assert.NotContains(t, Shared(c, false), "backup.to")
 	assert.Contains(t, Shared(c, false), "type.cart.history")
+	assert.NotContains(t, Shared(c, true), "type.cart.on_finding", "the default yields to any value")
+	c.Types[0].OnFinding = "warn"
 	c.Types[0].Role, c.Backup.To = "other", "s3://bucket/"
 	assert.NotContains(t, Shared(c, true), "type.cart.history")
+	assert.Equal(t, "warn", Shared(c, false)["type.cart.on_finding"].Value)
 	assert.Equal(t, "s3://bucket", Shared(c, false)["backup.to"].Value)
 	assert.Equal(t, KeyFingerprints([]string{"a", "b"}), KeyFingerprints([]string{"b", "a ", "a"}))
 }

@@ -4,6 +4,8 @@ package protocol
 type FindingPolicy struct {
 	Enforce bool     `cbor:"0,keyasint,omitempty"` // refuse the change, or roll it back
 	Allow   []string `cbor:"1,keyasint,omitempty"` // the names of findings that are intended
+	// Stated means that the file sets on_finding, so Enforce is not the default.
+	Stated bool `cbor:"2,keyasint,omitempty" since:"14"`
 }
 
 // IsZero reports whether the policy is the default.

@@ -8,28 +8,35 @@ import (
 )
 
 // A figure may be missing for a moment, as after an election or a failed poll, or for good. One input does not show
-// which, so a rebalance first waits. Its memo has the number of known figures of metrics, and the end of the wait.
+// which, so a rebalance first waits. Its memo has the number of known figures of metrics, and the end of the wait, and
+// a mark while that is the longer one. Further losses do not extend that, or a steady decline would stop all moves.
 
 // The waits, in milliseconds. Figures that were known are more likely to come than those that never were.
 const firstWait, lostWait = 20_000, 120_000
 
 // awaitFigures sets the memo. Once the wait is over, no node counts as unknown, so the estimates decide.
 func (t *state) awaitFigures() {
-	first, second, _ := strings.Cut(string(t.s.Memo), " ")
+	const mark = " lost"
+	memo, lost := strings.CutSuffix(string(t.s.Memo), mark)
+	first, second, _ := strings.Cut(memo, " ")
 	known, _ := strconv.ParseUint(first, 10, 64) // both are 0 without a memo
 	until, _ := strconv.ParseUint(second, 10, 64)
 	switch {
 	case !slices.Contains(t.unknown, true):
-		until = 0
-	case t.known < known:
-		until = t.s.Now + lostWait
+		until, lost = 0, false
+	case t.known < known && !lost:
+		until, lost = t.s.Now+lostWait, true
 	case until == 0:
 		until = t.s.Now + firstWait
 	case t.s.Now >= until:
 		clear(t.unknown)
+		lost = false
 	}
 	if t.known > 0 || until > 0 {
 		t.memo = []byte(strconv.FormatUint(t.known, 10) + " " + strconv.FormatUint(until, 10))
+	}
+	if lost {
+		t.memo = append(t.memo, mark...)
 	}
 }
 

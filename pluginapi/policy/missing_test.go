@@ -52,6 +52,20 @@ func TestLostFiguresAreAwaitedForLonger(t *testing.T) {
 	assert.Equal(t, []int{5, 5}, pass(byX, s, 1000))
 }
 
+func TestFurtherLossesDoNotExtendTheWait(t *testing.T) {
+	for _, every := range []uint64{1000, lostWait / 2, lostWait} {
+		s := holding(times(200, 100), 200, 0)
+		s.Load.Metrics[0].Values[0] = noFigure
+		pass(byX, s, 1000)
+		for k := range lostWait/every + 1 {
+			assert.Zero(t, s.Placement().Counts[1], every)
+			s.Load.Metrics[0].Values[1+k] = noFigure
+			pass(byX, s, every)
+		}
+		assert.NotZero(t, s.Placement().Counts[1], every)
+	}
+}
+
 func TestAPolicyWithoutMetricsHasNoMemo(t *testing.T) {
 	assert.Nil(t, newSearch(&Policy{}, even(2, 4)).memo)
 }

@@ -50,7 +50,7 @@ func withReloadedPolicies(running, reloaded *config.Config) *config.Config {
 	types := slices.Clone(running.Types)
 	for _, t := range reloaded.Types {
 		if i := slices.IndexFunc(types, func(o config.Type) bool { return o.Name == t.Name }); i >= 0 {
-			types[i].Digest, types[i].SigningKeys = t.Digest, t.SigningKeys
+			types[i].Digest, types[i].SigningKeys, types[i].OnFinding = t.Digest, t.SigningKeys, t.OnFinding
 		}
 	}
 	return running.With(types)

@@ -44,6 +44,9 @@ func (m *Machine) Findings(name sharding.TypeName) []finding.Finding {
 		return nil
 	}
 	found := r.failedCalls(t)
+	if found == nil {
+		found = r.failedProbes(t)
+	}
 	if r.monitoring.seq == t.StrategySeq() {
 		found = append(found, r.monitoring.Findings()...)
 	}

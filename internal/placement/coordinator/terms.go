@@ -8,6 +8,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )
@@ -23,6 +24,8 @@ import (
 const (
 	// termsRetry is the delay after a call that gave no terms.
 	termsRetry = 250 * time.Millisecond
+	// maxProbes is how often in a row the probe of a module without terms may time out. The delay doubles each time.
+	maxProbes = 10
 	// termsTimeout is how long an operator's request waits for them.
 	termsTimeout = 5 * time.Second
 )
@@ -36,7 +39,7 @@ type (
 		Input *pluginapi.Snapshot
 		// Previous, if set, is a strategy whose terms for the same nodes are wanted too.
 		Previous *protocol.StrategySpec
-		// Replicated says that the type may have standbys, so a module without terms is to be tried on every host.
+		// Replicated says that the type may have standbys, so the probe of a module without terms skips no host.
 		Replicated bool
 	}
 	// TermsAnswered ends an AskTerms. Terms that cannot be had are nil.
@@ -57,7 +60,8 @@ func (m *Machine) ReadTerms() { m.schedulers.ReadsTerms = true }
 type reading struct {
 	call    *scheduler.Call  // the AskTerms in progress, or nil
 	retryAt sharding.Instant // of the next one
-	failed  uint64           // the strategy for which retryAt holds
+	failed  uint64           // the strategy for which retryAt and probes hold
+	probes  int              // that have timed out in a row
 
 	review    bool // the pins and copies have to be checked
 	proposals int  // entries of this file on their way
@@ -86,7 +90,7 @@ func (m *Machine) driveTerms(r *run, t *metadata.Type) {
 		w.compared = 0
 	}
 	if w.call == nil && (outdated || w.wantsRevert) && t.HasStrategy() &&
-		(m.at >= w.retryAt || w.failed != t.StrategySeq()) {
+		(m.at >= w.retryAt && w.probes < maxProbes || w.failed != t.StrategySeq()) {
 		m.askTerms(r, t)
 	}
 	if w.proposals > 0 || !t.HasStrategy() {
@@ -124,14 +128,37 @@ func (m *Machine) termsAnswered(ev TermsAnswered) {
 		}
 		w, c := &r.reading, r.reading.call
 		w.call = nil
-		if ev.Terms == nil || ev.Terms.Status == protocol.RequireUnknown {
-			w.retryAt, w.failed = m.at.Add(max(termsRetry, 50*scheduler.ScanInterval(len(c.Input.Owners)))), c.Seq
+		if c.Seq != t.StrategySeq() {
+			return
 		}
 		r.takeTerms(c, ev.Terms)
+		status := r.scheduler.Rules().Status()
+		timedOut := ev.Terms != nil && status == protocol.RequireUnknown
+		if !timedOut || w.failed != c.Seq {
+			w.probes = 0
+		}
+		if ev.Terms == nil || timedOut {
+			delay := max(termsRetry<<w.probes, 50*scheduler.ScanInterval(len(c.Input.Owners)))
+			w.retryAt, w.failed = m.at.Add(delay), c.Seq
+		}
+		if timedOut {
+			w.probes++
+		}
 		if ev.Terms != nil && ev.Previous != nil {
-			w.compared, w.revertible = c.Seq, ev.Previous.Implies(ev.Terms, c.Input)
+			active := &scheduler.Terms{Status: status, Require: ev.Terms.Require}
+			w.compared, w.revertible = c.Seq, ev.Previous.Implies(active, c.Input)
 		}
 	}
+}
+
+// failedProbes returns a finding once the leader has given up probing. The strategy may still have a Require.
+func (r *run) failedProbes(t *metadata.Type) []finding.Finding {
+	if r.reading.failed != t.StrategySeq() || r.reading.probes < maxProbes {
+		return nil
+	}
+	return []finding.Finding{{Name: finding.FailedCall, Detail: fmt.Sprintf("its goal has timed out %d times, so it "+
+		"may have a Require, and gets no automatic rollback or new default standbys: raise its budget or swap it",
+		maxProbes)}}
 }
 
 func (r *run) takeTerms(c *scheduler.Call, terms *scheduler.Terms) {
@@ -247,6 +274,9 @@ func (m *Machine) releaseHeld() {
 // terms of the previous strategy read, and reports false until they are there.
 func (m *Machine) mayRevert(r *run, t *metadata.Type) bool {
 	w, status := &r.reading, r.scheduler.Rules().Status()
+	if status == protocol.RequireNotFound && r.scheduler.Rules().Outdated() { // a new node may show one
+		return false
+	}
 	if !status.Possible() || status == protocol.RequireUnknown && !m.schedulers.ReadsTerms || m.cfg.Off.Rules.Rollback {
 		return true
 	}

@@ -31,6 +31,8 @@ type modules struct {
 	noTerms bool // no terms can be had
 	hides   bool // the policy exports no terms
 	reads   int
+	// probe, if set, is the result for a policy that exports no terms.
+	probe func(*pluginapi.Snapshot) protocol.RequireStatus
 }
 
 func (r *rig) readTerms() *modules {
@@ -39,7 +41,9 @@ func (r *rig) readTerms() *modules {
 	return r.modules
 }
 
-func isPolicy(spec protocol.StrategySpec) bool { return spec.Source == "eu" || spec.Source == "europe" }
+func isPolicy(spec protocol.StrategySpec) bool {
+	return spec.Digest == specOf("eu").Digest || spec.Digest == specOf("europe").Digest
+}
 
 func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *scheduler.Terms {
 	switch {
@@ -47,6 +51,8 @@ func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *sch
 		return nil
 	case !isPolicy(spec):
 		return &scheduler.Terms{Status: protocol.RequireAbsent}
+	case s.probe != nil:
+		return &scheduler.Terms{Status: s.probe(in)}
 	case s.hides:
 		return &scheduler.Terms{Status: protocol.RequirePresent}
 	}
@@ -58,7 +64,9 @@ func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
 	ev.Ask = ask.Ask
 	strategy := answer(specOf("leastshard"))
 	if isPolicy(ask.Spec) {
-		ev.Terms = s.terms(ask.Spec, ask.Input)
+		if s.probe == nil {
+			ev.Terms = s.terms(ask.Spec, ask.Input)
+		}
 		if !s.ignores {
 			strategy = policy.Strategy[inEU]{}
 		}
@@ -338,4 +346,131 @@ func TestPolicyAbortsACopyToAForbiddenNode(t *testing.T) {
 	require.Empty(t, k.ask(MoveShard{"t", 2, "us"}).Err)
 	require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("eu")}).Err)
 	assert.Equal(t, []uint32{2}, k.m.runs["t"].scheduler.Copying())
+}
+
+// onlyWithUS is the probe of a rule that shows only while the node us is there.
+func onlyWithUS(in *pluginapi.Snapshot) protocol.RequireStatus {
+	if in.NodeIndex("us") >= 0 {
+		return protocol.RequirePresent
+	}
+	return protocol.RequireNotFound
+}
+
+func (r *ruledRig) logged() protocol.RequireStatus { return r.m.state.Type("t").PolicyRequire() }
+
+func TestANewWorkerIsProbed(t *testing.T) {
+	r := newRuledRig(t, "e1")
+	r.modules.probe = onlyWithUS
+	r.swap("europe")
+	require.Equal(t, protocol.RequireNotFound, r.logged())
+	r.add("us")
+	r.run(workerLease)
+	assert.Equal(t, protocol.RequirePresent, r.logged())
+}
+
+func TestAFoundRequireIsNotForgotten(t *testing.T) {
+	raised := specOf("europe")
+	raised.Fuel++
+	for name, then := range map[string]func(*ruledRig){
+		"an election":  func(r *ruledRig) { r.failOver() },
+		"failed calls": func(r *ruledRig) { r.modules.fails = true },
+		"other limits": func(r *ruledRig) { require.Empty(t, r.ask(SwapStrategy{Type: "t", Spec: raised}).Err) },
+		"an entry": func(r *ruledRig) {
+			o := &protocol.StrategyOutcome{
+				Type: "t", Seq: r.m.state.Type("t").StrategySeq(), Require: protocol.RequireNotFound,
+			}
+			r.index++
+			r.step(Committed{Index: r.index, Term: r.term, Entry: &protocol.Entry{
+				Term: r.term, Kind: protocol.KindStrategyOutcome, StrategyOutcome: o,
+			}})
+			assert.Equal(t, protocol.RequirePresent, r.logged())
+		},
+	} {
+		r := newRuledRig(t, "e1", "us")
+		r.swap("leastshard")
+		r.run(workerLease)
+		r.modules.probe = onlyWithUS
+		r.swap("europe")
+		r.modules.probe = func(*pluginapi.Snapshot) protocol.RequireStatus { return protocol.RequireNotFound }
+		then(r)
+		r.run(2 * time.Minute)
+		assert.Equal(t, protocol.RequirePresent, r.logged(), name)
+		assert.Equal(t, "europe", r.active(), name)
+	}
+}
+
+func TestALoggedRequireOutranksTheLabel(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	spec := specOf("europe")
+	spec.Source = "builtin:x"
+	cmds := r.commit(r.step(Requested{ID: 1, Request: SwapStrategy{Type: "t", Spec: spec}}))
+	r.index++
+	r.step(Committed{Index: r.index, Term: r.term, Entry: &protocol.Entry{
+		Term: r.term, Kind: protocol.KindStrategyOutcome, StrategyOutcome: &protocol.StrategyOutcome{
+			Type: "t", Seq: r.m.state.Type("t").StrategySeq(), Require: protocol.RequirePresent,
+		},
+	}})
+	require.Equal(t, protocol.RequirePresent, r.logged())
+	r.answer(cmds)
+	r.failOver()
+	r.run(workerLease)
+	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", 0, "us"}).Code)
+}
+
+func TestProbesThatTimeOutEndInAFinding(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	*r.modules = modules{probe: func(*pluginapi.Snapshot) protocol.RequireStatus { return protocol.RequireUnknown }}
+	r.swap("europe")
+	r.run(time.Minute)
+	assert.Empty(t, r.m.Findings("t"))
+	r.run(10 * time.Minute)
+	assert.Equal(t, 10, r.modules.reads)
+	require.Len(t, r.m.Findings("t"), 1)
+	assert.Contains(t, r.m.Findings("t")[0].Detail, "raise its budget")
+	assert.Equal(t, "europe", r.active())
+
+	r.modules.probe = onlyWithUS
+	r.swap("eu")
+	assert.Empty(t, r.m.Findings("t"))
+	assert.Equal(t, protocol.RequirePresent, r.logged())
+}
+
+func TestShardsWaitForTheFirstStrategy(t *testing.T) {
+	k := newKeepersAt(t, protocol.VersionOfSafeDefaults, 6, 0)
+	k.readTerms()
+	k.region.Strategy = specOf("eu")
+	for _, n := range []string{"us", "ea"} { // the entries of the strategy are lost
+		info := protocol.NodeInfo{Store: diskOf(who(n).Node), MaxWire: protocol.Version}
+		cmds := k.step(Received{who(n), &protocol.Register{Info: info, Regions: []protocol.RegionInfo{k.region}}})
+		for next := of[Propose](cmds); len(next) > 0; next = next[1:] {
+			if next[0].Entry.SetStrategy == nil {
+				k.index++
+				next = append(next, of[Propose](k.step(Committed{Index: k.index, Term: k.term, Entry: next[0].Entry}))...)
+			}
+		}
+	}
+	for range 5 {
+		k.settle()
+	}
+	require.Zero(t, k.m.state.Type("t").StrategySeq())
+	assert.Contains(t, k.m.Obstacles("t", 0).Blocked, "has yet to read")
+	assert.Equal(t, make([]uint32, 6), k.m.state.Type("t").Owners())
+
+	k.answer(k.lead(2))
+	k.add("us")
+	k.add("ea")
+	k.settle()
+	assert.EqualValues(t, "ea", k.shards()[0].Owner.Node)
+}
+
+func TestAStatedOnFindingOutranksTheDefault(t *testing.T) {
+	k := newKeepersAt(t, protocol.VersionOfSafeDefaults, 6, 0)
+	for _, c := range []struct {
+		node                  string
+		enforce, stated, want bool
+	}{{"a", true, false, true}, {"b", false, true, false}, {"c", true, false, false}, {"d", true, true, true}} {
+		k.region.Findings = protocol.FindingPolicy{Enforce: c.enforce, Stated: c.stated}
+		k.add(c.node)
+		assert.Equal(t, c.want, k.m.state.FindingPolicy("t").Enforce, c.node)
+	}
 }

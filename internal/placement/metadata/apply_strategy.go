@@ -157,7 +157,9 @@ func (t *Type) applyStrategyOutcome(o *protocol.StrategyOutcome) Result {
 		return refuse(CodeConflict, "strategy %d of %s is not in force any more", o.Seq, o.Type)
 	}
 	if o.Require != protocol.RequireUnknown && t.cluster.version >= protocol.VersionOfSafeDefaults {
-		g.Require = o.Require
+		if g.Require != protocol.RequirePresent { // a later probe may lack the node that showed it
+			g.Require = o.Require
+		}
 		t.adoptDefaults()
 		return Result{}
 	}
@@ -204,7 +206,11 @@ var fallbackSpec = protocol.StrategySpec{Source: "builtin:hash"}
 
 func (g *strategyState) activate(spec protocol.StrategySpec) {
 	g.Seq++
-	g.Spec, g.Worked, g.Failed, g.Require = spec, false, 0, protocol.RequireUnknown
+	sameRules := spec.Digest == g.Spec.Digest && bytes.Equal(spec.Config, g.Spec.Config)
+	if !sameRules || g.Require != protocol.RequirePresent {
+		g.Require = protocol.RequireUnknown
+	}
+	g.Spec, g.Worked, g.Failed = spec, false, 0
 }
 
 // forget takes a strategy from those that can be gone back to.

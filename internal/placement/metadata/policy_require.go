@@ -11,12 +11,13 @@ import (
 // Only the leader can evaluate the Require of a policy (internal/placement/scheduler/require.go). The log has just
 // whether the active strategy has one. That decides on the default standbys, and spares later leaders the question.
 
-// PolicyRequire returns whether the type's strategy has a Require. No built-in strategy has.
+// PolicyRequire returns whether the type's strategy has a Require. No built-in strategy has, but the log outranks that
+// label, which v0.9.0 let any module have.
 func (t *Type) PolicyRequire() protocol.RequireStatus {
 	switch {
 	case t.strategy.Seq == 0 && t.awaitsFiledModule():
 		return protocol.RequireUnknown
-	case !mayBePolicy(&t.strategy.Spec):
+	case t.strategy.Require == protocol.RequireUnknown && !mayBePolicy(&t.strategy.Spec):
 		return protocol.RequireAbsent
 	}
 	return t.strategy.Require

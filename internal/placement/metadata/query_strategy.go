@@ -133,12 +133,18 @@ func (s *State) RejectedFiles(t sharding.TypeName) (out []RejectedFile) {
 	return out
 }
 
-// FindingPolicy says whether findings refuse or revert a strategy (Enforce), or are allowed. Any node's file counts.
+// FindingPolicy says whether findings refuse or revert a strategy (Enforce), or are allowed. Any node's file counts,
+// but the default of on_finding only if no file sets it.
 func (s *State) FindingPolicy(t sharding.TypeName) (p protocol.FindingPolicy) {
+	var enforced bool
 	for _, n := range s.Slots() {
 		if g := s.slots[n].reg.Region(t); g != nil {
 			p.Enforce, p.Allow = p.Enforce || g.Findings.Enforce, append(p.Allow, g.Findings.Allow...)
+			p.Stated, enforced = p.Stated || g.Findings.Stated, enforced || g.Findings.Stated && g.Findings.Enforce
 		}
+	}
+	if p.Stated {
+		p.Enforce = enforced
 	}
 	slices.Sort(p.Allow)
 	p.Allow = slices.Compact(p.Allow)

@@ -271,8 +271,12 @@ func (s *Scheduler) TakeTerms(c *Call, terms *Terms) {
 	if c.Seq != s.view.StrategySeq() || c.ID < r.call {
 		return
 	}
+	found := r.Status() == protocol.RequirePresent
 	r.seq, r.call, r.terms, r.shards, r.nodes, r.dirty = c.Seq, c.ID, *terms, uint32(len(c.Input.Owners)), nil, true
-	if len(terms.Require) > 0 || terms.Status == protocol.RequireNotFound && s.view.HasReplicas() {
+	if found { // this probe may lack the node that showed it
+		r.terms.Status = protocol.RequirePresent
+	}
+	if len(terms.Require) > 0 || r.terms.Status == protocol.RequireNotFound {
 		r.nodes = make(map[sharding.Member]*evaluatedNode, len(c.members))
 		for n, who := range c.members {
 			r.nodes[who] = &evaluatedNode{fails: terms.failedBy(n), labels: &c.Input.Nodes[n]}

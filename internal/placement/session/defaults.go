@@ -19,7 +19,8 @@ type defaults struct {
 func (s *Session) offerRegions() []protocol.RegionInfo {
 	leavesDefaults := func(g protocol.RegionInfo) bool {
 		o := s.cfg.Offers[g.Type]
-		return g.DefaultStandby || g.DefaultMinReplicas || o.EnforcesByDefault || o.Offer == OfferedOnceActivated
+		return g.DefaultStandby || g.DefaultMinReplicas || g.Findings.Stated || o.EnforcesByDefault ||
+			o.Offer == OfferedOnceActivated
 	}
 	s.defaults.dropped = !s.defaultsActive() &&
 		(s.cfg.Info.BootstrapsAlone || slices.ContainsFunc(s.cfg.Regions, leavesDefaults))

@@ -30,6 +30,7 @@ type TypeOffer struct {
 // apply returns a region as it is registered, or false if it is left out.
 func (o TypeOffer) apply(g protocol.RegionInfo, activated bool) (protocol.RegionInfo, bool) {
 	g.Findings.Enforce = g.Findings.Enforce || o.EnforcesByDefault && activated
+	g.Findings.Stated = g.Findings.Stated && activated
 	if o.Offer == Withheld || o.Offer == OfferedOnceActivated && !activated {
 		g.Hosts = false
 		return g, g.Workers == nil

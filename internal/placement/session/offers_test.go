@@ -36,3 +36,18 @@ func TestOffers(t *testing.T) {
 		[]protocol.RegionInfo{{Type: "t", Hosts: true, Findings: protocol.FindingPolicy{Enforce: true}}, workers},
 		registered(leading(protocol.VersionOfSafeDefaults)))
 }
+
+func TestAStatedOnFindingIsRegisteredOnceActivated(t *testing.T) {
+	s := New(Config{Regions: []protocol.RegionInfo{{Type: "t", Findings: protocol.FindingPolicy{Stated: true}}}})
+	var stated []bool
+	for _, active := range []uint8{protocol.VersionOfSafeDefaults - 1, protocol.VersionOfSafeDefaults} {
+		leading := &protocol.Leading{Term: 1, Active: active}
+		for _, c := range s.Step(1, DirectiveReceived{From: member("l"), Coordinator: true, Message: leading}) {
+			send, _ := c.(SendLeader)
+			if m, is := send.Message.(*protocol.Register); is {
+				stated = append(stated, m.Regions[0].Findings.Stated)
+			}
+		}
+	}
+	assert.Equal(t, []bool{false, true}, stated)
+}

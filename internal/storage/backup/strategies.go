@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -120,8 +121,11 @@ func (s *Service) applyStrategies(ctx context.Context, h *Head, only []sharding.
 		}
 		err = s.Strategies.Restore(ctx, g.Type, g.Spec, h.module(g.Spec.Digest), g.Signatures)
 		if err != nil {
-			return conflict("fix that, or choose another strategy with drover strategy swap; then restore again",
-				"no data was restored, because the backup's strategy %s for %s cannot be activated: %s",
+			hint := "fix that, or choose another strategy with drover strategy swap; then restore again"
+			if p, ok := errors.AsType[*problem.Error](err); ok && p.Hint != "" {
+				hint = p.Hint + "; or choose another strategy with drover strategy swap, and restore again"
+			}
+			return conflict(hint, "no data was restored, because the backup's strategy %s for %s cannot be activated: %s",
 				g.Spec.Source, g.Type, problem.Detail(err))
 		}
 	}

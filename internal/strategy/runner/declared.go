@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,8 +53,8 @@ func DeclaredBy(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snap
 		return d, err
 	}
 	if terms == nil {
-		d.Require = requireOfGoal(ctx, strategy, in)
-		return d, ctx.Err()
+		d.Require, err = requireOfGoal(ctx, strategy, in)
+		return d, cmp.Or(err, ctx.Err())
 	}
 	for _, term := range terms.List {
 		switch term.Kind {
@@ -95,31 +96,21 @@ func retryTimeouts[T any](call func() (T, error)) (result T, err error) {
 }
 
 // requireOfGoal derives the rules of a policy built with v0.9.0, which exports no terms. Its goal shows a Require only
-// once that is broken, so each trial puts all shards on one node. A node without labels comes first, to find a rule
-// that all present nodes meet. If there are more nodes than trials, those with the same labels share one.
-func requireOfGoal(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snapshot) (rules []pluginapi.Term) {
-	groups, index := [][]int{nil}, map[string]int{}
-	for n, node := range in.Nodes {
-		labels := node.Name
-		if len(in.Nodes) >= pluginapi.MaxTerms {
-			labels = fmt.Sprintf("%q %q %q", node.Zone, node.Roles, node.Tags)
-		}
-		if index[labels] == 0 {
-			index[labels], groups = len(groups), append(groups, nil)
-		}
-		groups[index[labels]] = append(groups[index[labels]], n)
-	}
-	for _, group := range groups[:min(len(groups), pluginapi.MaxTerms)] {
-		var like pluginapi.Node
-		if group != nil {
-			like = in.Nodes[group[0]]
-		}
-		trial := OneNode(in.Type, len(in.Owners), like)
+// once that is broken, so each trial puts all shards on one of trialNodes.
+func requireOfGoal(
+	ctx context.Context, strategy *host.Strategy, in *pluginapi.Snapshot,
+) (rules []pluginapi.Term, _ error) {
+	nodes, groups := trialNodes(in, false)
+	for k, group := range groups[:min(len(groups), pluginapi.MaxTerms)] {
+		trial := OneNode(in.Type, len(in.Owners), nodes[k])
 		goal, err := retryTimeouts(func() (*pluginapi.Goal, error) { return strategy.Goal(ctx, trial) })
+		if errors.Is(err, host.ErrBudget) {
+			return nil, err
+		}
 		if err != nil || goal == nil { // the rehearsal reports a goal that fails
 			break
 		}
-		if !strings.Contains(strings.Join(goal.Unmet, "\n"), "Require forbids") {
+		if !breaksRequire(goal) {
 			continue
 		}
 		rule := pluginapi.Term{
@@ -134,7 +125,7 @@ func requireOfGoal(ctx context.Context, strategy *host.Strategy, in *pluginapi.S
 		}
 		rules = append(rules, rule)
 	}
-	return rules
+	return rules, nil
 }
 
 // Freed returns the shards that next releases from the rules of d: it permits a node that d forbids, or has no rule

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -130,15 +131,36 @@ const (
 	goalShards = 16_384
 )
 
+func breaksRequire(goal *pluginapi.Goal) bool {
+	return slices.ContainsFunc(goal.Unmet, func(text string) bool { return strings.HasPrefix(text, unmetRequire) })
+}
+
+// trialNodes returns the nodes on which a goal is tried, and for which nodes of the input each stands. A node without
+// labels comes first, to find a rule that all present nodes meet. In a large cluster, those with the same labels share
+// one, unless each is asked for.
+func trialNodes(in *pluginapi.Snapshot, each bool) (nodes []pluginapi.Node, groups [][]int) {
+	nodes, groups = []pluginapi.Node{{Name: "-", State: pluginapi.StateUp, Weight: 100}}, [][]int{nil}
+	index := map[string]int{}
+	for n, node := range in.Nodes {
+		labels := node.Name
+		if !each && len(in.Nodes) >= pluginapi.MaxTerms {
+			labels = fmt.Sprintf("%q %q %q", node.Zone, node.Roles, node.Tags)
+		}
+		if index[labels] == 0 {
+			index[labels], groups = len(groups), append(groups, nil)
+			nodes = append(nodes, OneNode(in.Type, 0, node).Nodes[0])
+		}
+		groups[index[labels]] = append(groups[index[labels]], n)
+	}
+	return nodes, groups
+}
+
 // probeGoal finds the Require of a module without terms. Its goal shows one only once it is broken, so it is shown
-// replicas of all shards on a node without labels and, if the type is replicated, on each host in turn.
+// replicas of all shards on each of trialNodes in turn.
 func (s *Strategist) probeGoal(
 	strategy *host.Strategy, in *pluginapi.Snapshot, replicated bool,
 ) protocol.RequireStatus {
-	nodes := []pluginapi.Node{{Name: "-", State: pluginapi.StateUp, Weight: 100}}
-	if replicated {
-		nodes = append(nodes, in.Nodes...)
-	}
+	nodes, _ := trialNodes(in, replicated)
 	for group := range slices.Chunk(nodes, 1+protocol.MaxStandbys) {
 		trial := pluginapi.Snapshot{Type: in.Type, Nodes: slices.Clone(group)}
 		slices.SortFunc(trial.Nodes, func(a, b pluginapi.Node) int { return strings.Compare(a.Name, b.Name) })
@@ -154,7 +176,7 @@ func (s *Strategist) probeGoal(
 		case err != nil: // another call would end the same way
 		case goal == nil:
 			return protocol.RequireAbsent
-		case slices.ContainsFunc(goal.Unmet, func(text string) bool { return strings.HasPrefix(text, unmetRequire) }):
+		case breaksRequire(goal):
 			return protocol.RequirePresent
 		}
 	}

@@ -103,17 +103,18 @@ func (w *files) look(ctx context.Context) (next time.Time) {
 		return next
 	}
 	for _, f := range w.types {
+		soonest(w.see(f))
+		if _, isFile := f.entry.StrategyPath(); isFile {
+			soonest(time.Now().Add(pollInterval))
+		}
 		if f.first.offer != session.Offered && !time.Now().Before(f.first.due) {
 			wait := w.decideOffer(ctx, f)
 			f.first.due = time.Now().Add(wait)
+			soonest(f.first.due)
 		}
 		if f.first.offer != session.Offered {
 			soonest(f.first.due)
 			continue
-		}
-		soonest(w.see(f))
-		if _, isFile := f.entry.StrategyPath(); isFile {
-			soonest(time.Now().Add(pollInterval))
 		}
 		if f.pending && !time.Now().Before(f.due) {
 			w.propose(ctx, f)
@@ -207,6 +208,10 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 			w.announce(f)
 		}
 		return // the file was touched, or written anew as it was
+	}
+	if f.first.offer != session.Offered {
+		f.first.edited, f.first.due = true, time.Time{}
+		return
 	}
 	f.spec, f.wasm, f.signed = spec, wasm, signed
 	w.s.named.Store(f.typ(), digest.Digest(spec.Digest))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
@@ -26,6 +27,8 @@ const (
 	firstPoll = 50 * time.Millisecond
 	// refusalDelay keeps a refused node running, so that those that started with it still find a leader to ask.
 	refusalDelay = 5 * time.Second
+	// maxExaminations is how often the reading of a file's terms may time out. The leader reads them too.
+	maxExaminations = 3
 )
 
 // first is what decides whether a file may give a type its first strategy.
@@ -33,6 +36,8 @@ type first struct {
 	region   protocol.RegionInfo
 	offer    session.Offer
 	examined bool // a module that is named by its digest is examined only for a new type
+	timeouts int  // of the examination
+	edited   bool // the files have changed since
 	search   bool
 	require  bool
 	due      time.Time // of the next look
@@ -74,6 +79,10 @@ func (s *Service) examine(ctx context.Context, f *filed) {
 		return // the leader reports it as missing
 	}
 	d, err := s.Strategist.Declared(ctx, f.typ(), f.spec, Alone(s.cfg.File, f.entry))
+	if isTimeout(err) {
+		f.first.timeouts++
+		f.first.examined = f.first.timeouts >= maxExaminations
+	}
 	if err != nil {
 		s.log.Warn("cannot read the terms of a policy", "type", f.entry.Name, "strategy", f.spec.Source, "error", err)
 	}
@@ -94,10 +103,16 @@ func (w *files) decideOffer(ctx context.Context, f *filed) time.Duration {
 	case err != nil && kindOf(err) != problem.UnknownType:
 		return firstPoll
 	case present.Seq > 0:
+		f.changed = f.changed || f.first.edited // it is proposed like any other change
 		w.setOffer(f, session.Offered, nil)
 		return 0
+	case f.first.edited:
+		w.refile(ctx, f)
 	case !f.first.examined:
 		w.s.examine(ctx, f)
+	}
+	if !f.first.examined {
+		return firstPoll
 	}
 	if f.first.conflictsWithStandbys() {
 		return w.refuseType(f)
@@ -130,6 +145,25 @@ func (w *files) decideOffer(ctx context.Context, f *filed) time.Duration {
 		return proposeAgain
 	}
 	return proposeAgainMost
+}
+
+// refile takes changed files of a type without a strategy, as a start would. What would end a start is refused.
+func (w *files) refile(ctx context.Context, f *filed) {
+	f.first.edited = false
+	spec, err := w.s.startSpec(ctx, f.entry)
+	next := &filed{entry: f.entry, spec: spec, first: first{region: f.first.region, offer: session.Undecided}}
+	if err == nil {
+		w.s.examine(ctx, next)
+	}
+	if next.first.conflictsWithStandbys() {
+		err = RequireWithStandbys(f.typ())
+	}
+	if err != nil {
+		w.refuse(f, err, true)
+		return
+	}
+	f.spec, f.first, f.refused = spec, next.first, false
+	w.s.named.Store(f.typ(), digest.Digest(spec.Digest))
 }
 
 // proposeFirst asks the leader for a type's first strategy, which is not rehearsed.

@@ -32,7 +32,9 @@ type Rehearser func(
 // PolicyOf returns what a type's entry in node.toml says about findings. The default of on_finding is not part of it:
 // see session.TypeOffer.
 func PolicyOf(entry config.Type) protocol.FindingPolicy {
-	return protocol.FindingPolicy{Enforce: entry.OnFinding == "enforce", Allow: entry.AllowFindings}
+	return protocol.FindingPolicy{
+		Enforce: entry.OnFinding == "enforce", Allow: entry.AllowFindings, Stated: entry.OnFinding != "",
+	}
 }
 
 // gate decides whether a strategy may replace the active one. It runs on the node that proposes the change.

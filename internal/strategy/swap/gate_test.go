@@ -49,6 +49,8 @@ func TestGate(t *testing.T) {
 		"allowed":  {mode: "enforce", rehearse: neverSettles, allow: []string{"never-settles"}},
 		"advisory": {mode: "enforce", rehearse: advisory, warning: "one-successor"},
 
+		"default and warn": {rehearse: neverSettles, warning: "never-settles"},
+
 		"unfinished, warn":    {mode: "warn", rehearse: broken, warning: ruleRehearsal},
 		"unfinished, enforce": {mode: "enforce", rehearse: broken, refused: true},
 		"unfinished, forced":  {mode: "enforce", rehearse: broken, force: true, warning: ruleRehearsal},
@@ -60,7 +62,9 @@ func TestGate(t *testing.T) {
 		cfg.Types[0].OnFinding, cfg.Types[0].AllowFindings = c.mode, c.allow
 		w.add("a", cfg)
 		lenient := file(small)
-		lenient.Types[0].OnFinding = "warn"
+		if name != "default" {
+			lenient.Types[0].OnFinding = "warn"
+		}
 		b := w.add("b", lenient)
 		b.Rehearse = c.rehearse
 		check := func(_ Status, warnings []problem.Finding, err error) {

@@ -38,6 +38,11 @@ func (s *Service) propose(ctx context.Context, p Proposal, g *gate, inheritsConf
 	if p.Spec.Source == "" {
 		p.Spec.Source = described.Name
 	}
+	// The log takes a strategy with the label of a built-in one for no policy.
+	_, builtin := s.cfg.BuiltinName(p.Spec.Digest)
+	if _, labelled := cutBuiltin(p.Spec.Source); labelled && !builtin {
+		p.Spec.Source = digest.Digest(p.Spec.Digest).String()
+	}
 	var found []problem.Finding
 	if p.ShadowExpect == nil {
 		found, err = s.pass(ctx, g, p.Spec)

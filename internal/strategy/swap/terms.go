@@ -140,8 +140,10 @@ func termsTimedOut(spec protocol.StrategySpec) error {
 type ruleCheck struct {
 	typ   sharding.TypeName
 	force bool // shards may leave their rules
-	// returns is set for a strategy that the type has had, as in a rollback or a restore. Standbys do not refuse it.
+	// returns is set for a rollback. Standbys do not refuse it, because they have the data already.
 	returns bool
+	// restores is set for the strategy of a backup. Only standbys that the type has by now refuse it.
+	restores bool
 
 	warnings []problem.Finding // the result
 }
@@ -158,7 +160,7 @@ func (s *Service) checkRules(ctx context.Context, c *ruleCheck, next protocol.St
 			standbys, byDefault = t.HasReplicas() && t.StandbysWanted() > 0, leavesStandbys(m.State(), c.typ)
 		}
 	})
-	mayHaveStandbys := (standbys || byDefault) && !c.returns
+	mayHaveStandbys := (standbys || byDefault && !c.restores) && !c.returns
 	if in == nil || sameTerms(active, next) || c.force && !mayHaveStandbys {
 		return nil
 	}
@@ -179,7 +181,11 @@ func (s *Service) checkRules(ctx context.Context, c *ruleCheck, next protocol.St
 	}
 	// The default adds no standbys to a type that already has a Require.
 	if mayHaveStandbys && len(after.Require) > 0 && (standbys || len(before.Require) == 0) {
-		return RequireWithStandbys(c.typ)
+		why := RequireWithStandbys(c.typ)
+		if c.restores {
+			why.Hint = fmt.Sprintf("restore into a new cluster whose files have standby = 0 for %s", c.typ)
+		}
+		return why
 	}
 	if _, builtin := s.cfg.BuiltinName(active.Digest); c.force || builtin || active.Digest == [32]byte{} {
 		return nil

@@ -5,7 +5,9 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -149,7 +151,78 @@ func TestRequireIsRefusedWithStandbys(t *testing.T) {
 			require.Equal(t, problem.RefusedStrategy, kindOf(err))
 			assert.Regexp(t, "require.*Prefer.*standby = 0", hintOf(err))
 		}
-		require.NoError(t, a.Restore(t.Context(), "ledger", a.now().Spec, strict, nil), "the type has had it")
+	}
+}
+
+func TestRestoreOfARequireIsRefusedOnceThereAreStandbys(t *testing.T) {
+	t.Parallel()
+	for hosts := 1; hosts <= 2; hosts++ {
+		w := newTown(t)
+		w.region.Persistence, w.region.DefaultStandby = protocol.PersistEmbedded, true
+		a := w.add("a", file("builtin:hash"))
+		if hosts == 2 {
+			w.add("b", file("builtin:hash"))
+		}
+		spec, strict := a.now().Spec, rule(1, 1)
+		spec.Source, strict.Nodes = "mine.wasm", slices.Repeat(strict.Nodes, hosts)
+		err := a.Restore(t.Context(), "ledger", spec, policy(t, strict), nil)
+		if hosts == 1 {
+			require.NoError(t, err, "the default adds none from now on")
+			continue
+		}
+		require.Equal(t, problem.RefusedStrategy, kindOf(err))
+		assert.Contains(t, hintOf(err), "standby = 0")
+		assert.EqualValues(t, 1, a.now().Seq)
+	}
+}
+
+func TestATimeoutOfTheGoalIsNoAnswer(t *testing.T) {
+	t.Parallel()
+	slow, err := os.ReadFile("testdata/slowgoal.wasm")
+	require.NoError(t, err)
+	cfg := fileOf(t, slow)
+	cfg.Types[0].Fuel, cfg.Types[0].Budget = 1<<40, 50*time.Millisecond
+	a := newTown(t).add("a", cfg)
+	f := a.files.types[0]
+	assert.False(t, f.first.examined, "it is tried again")
+	require.ErrorContains(t, a.swapTo(variant(t, 1), false), "cannot tell")
+	require.NoError(t, a.swapTo(variant(t, 1), true))
+	require.Equal(t, problem.Unavailable, kindOf(a.swapTo(slow, false)))
+
+	w := newTown(t)
+	startNew(w, cfg)
+	require.Eventually(t, func() bool { return len(w.offered()) == 1 }, patience, poll, "the tries have an end")
+}
+
+func TestOnlyABuiltInModuleIsLabelledAsOne(t *testing.T) {
+	t.Parallel()
+	a, wasm := newTown(t).add("a", fileOf(t, variant(t, 1))), policy(t, rule(1, 1))
+	now, _, err := a.Swap(t.Context(), Request{Type: "ledger", Module: wasm, Source: "builtin:x"})
+	require.NoError(t, err)
+	assert.Equal(t, digest.Of(wasm).String(), now.Spec.Source)
+}
+
+func TestAWithheldTypeFollowsItsFiles(t *testing.T) {
+	t.Parallel()
+	for _, reload := range []bool{false, true} {
+		w, cfg, next := newTown(t), fileOf(t, linkedPolicy(t)), variant(t, 1)
+		w.upgrading.Store(true)
+		w.region.Persistence, w.region.Standby = protocol.PersistEmbedded, 1
+		a := startNew(w, cfg)
+		require.Eventually(t, func() bool { return len(w.offered()) == 1 }, patience, poll)
+		for k, bad := range [][]byte{[]byte("no module"), policy(t, rule(1, 1))} {
+			put(t, cfg.Types[0].Strategy, bad)
+			a.awaitCount(FileRefused, k+1)
+		}
+		assert.Zero(t, a.now().Seq)
+		if reload {
+			a.reloads <- fileOf(t, next)
+		} else {
+			put(t, cfg.Types[0].Strategy, next)
+		}
+		a.awaitDigest(digest.Of(next))
+		assert.Empty(t, a.now().Rejected)
+		assert.False(t, a.log.contains("the node ends"))
 	}
 }
 

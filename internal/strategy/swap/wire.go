@@ -110,7 +110,7 @@ func (s *Service) Serve(ctx context.Context, method string, body []byte) ([]byte
 		if err := decoding.Unmarshal(body, &p); err != nil {
 			return nil, fmt.Errorf("swap: %w", err)
 		}
-		check := &ruleCheck{typ: p.Type, force: p.Force, returns: p.Restores}
+		check := &ruleCheck{typ: p.Type, force: p.Force, restores: p.Restores}
 		err := s.decide(ctx, p, check)
 		return check.reply(err)
 	case CallChoose:
