@@ -445,7 +445,8 @@ func TestShardsWaitForTheFirstStrategy(t *testing.T) {
 		for next := of[Propose](cmds); len(next) > 0; next = next[1:] {
 			if next[0].Entry.SetStrategy == nil {
 				k.index++
-				next = append(next, of[Propose](k.step(Committed{Index: k.index, Term: k.term, Entry: next[0].Entry}))...)
+				more := k.step(Committed{Index: k.index, Term: k.term, Entry: next[0].Entry})
+				next = append(next, of[Propose](more)...)
 			}
 		}
 	}

@@ -125,7 +125,8 @@ func (s *Service) applyStrategies(ctx context.Context, h *Head, only []sharding.
 			if p, ok := errors.AsType[*problem.Error](err); ok && p.Hint != "" {
 				hint = p.Hint + "; or choose another strategy with drover strategy swap, and restore again"
 			}
-			return conflict(hint, "no data was restored, because the backup's strategy %s for %s cannot be activated: %s",
+			return conflict(hint,
+				"no data was restored, because the backup's strategy %s for %s cannot be activated: %s",
 				g.Spec.Source, g.Type, problem.Detail(err))
 		}
 	}
