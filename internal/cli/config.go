@@ -97,7 +97,8 @@ The exit code is 2 if there are errors.
 The following are only warnings:
   - anything that would prevent the node from starting on this machine, such as a port in use or
     a data_dir that belongs to another node
-  - an entity kind that only your own program can provide
+  - an entity kind that only your own program can provide and, in such a file, load.metrics
+    without load.url
   - a type that does not set persistence
   - a secret in a world-readable file, including the configuration itself`,
 	}

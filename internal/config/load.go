@@ -76,10 +76,12 @@ func Load(o Options) (*Config, error) {
 	for _, e := range l.errs {
 		wrong[e.Key] = true
 	}
+	foreign := false // the file is for another program
 	for _, f := range l.config.validate(entities) {
 		switch {
 		case wrong[l.config.pretty(f.path)]:
 		case f.foreign && o.Foreign:
+			foreign = true
 			odd := l.place(f.path)
 			odd.Message = f.message + ". Start that program with this file (docs/entities/embedding.md): drover " +
 				"run refuses it"
@@ -89,11 +91,18 @@ func Load(o Options) (*Config, error) {
 		}
 	}
 	for i := range l.config.Types {
-		// A program with kinds of its own may have a function instead.
-		if o.Entities == nil && !o.Foreign && LacksLoadURL(l.config, &l.config.Types[i], nil) {
-			l.fail(tomldoc.Index("type", i)+".load.url", `not set (want where this node gets load.metrics, such as `+
-				`"http://127.0.0.1:1234/load")`)
+		if o.Entities != nil || !LacksLoadURL(l.config, &l.config.Types[i], nil) {
+			continue
 		}
+		path := tomldoc.Index("type", i) + ".load.url"
+		const text = `not set (want where this node gets load.metrics, such as "http://127.0.0.1:1234/load")`
+		if !foreign {
+			l.fail(path, text)
+			continue
+		}
+		odd := l.place(path) // a program with kinds of its own may have a function instead
+		odd.Message = text + ". Your program needs a function for them: drover run refuses it"
+		l.config.warnings = append(l.config.warnings, odd.Error())
 	}
 	if o.Files {
 		l.files()

@@ -35,3 +35,16 @@ func TestLoadKeys(t *testing.T) {
 		assert.Contains(t, problem(url, "metrics="+names), "type.doc.load.metrics", names)
 	}
 }
+
+// Only a file for another program may leave the metrics to a function.
+func TestCheckOfAFileWithoutLoadURL(t *testing.T) {
+	entry := DefaultType()
+	entry.Name, entry.Entity, entry.Load.Metrics = "t", "counter", []string{"cost"}
+	_, err := Load(Options{Types: []Type{entry}, Foreign: true})
+	assert.ErrorContains(t, err, "load.url")
+	entry.Entity = "room"
+	c, err := Load(Options{Types: []Type{entry}, Foreign: true})
+	if assert.NoError(t, err) {
+		assert.Regexp(t, "load.url.*drover run refuses it", c.Warnings())
+	}
+}

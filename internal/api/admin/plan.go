@@ -177,8 +177,10 @@ func (a *planAPI) serveState(ctx context.Context, _ transport.Peer, _ []byte) ([
 	state.Workers = plan.CountWorkers(leader, nodes)
 	modules := a.strategies.Registry()
 	for _, s := range all {
+		entry, _ := a.cfg.Type(string(s.Type))
 		state.Types[s.Type] = plan.TypeChecks{
 			Trust: modules.Policy(s.Type), Shadow: s.Shadow.Findings(), Volatile: isVolatile(a.cfg, a.kinds, s.Type),
+			Entity: entry.Entity, Metrics: entry.Load.Metrics,
 		}
 		for _, used := range []protocol.StrategySpec{s.Spec, s.Previous, cmp.Or(s.Shadow, &swap.Shadow{}).Spec} {
 			state.Signatures = append(state.Signatures, modules.Store().Signatures(used.Digest)...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"
 )
@@ -104,7 +106,11 @@ func strategyView(s swap.Status) spec.StrategyView {
 			Summary: g.String(), Measure: g.Measure, Distance: g.Distance, Shares: g.Shares, Uneven: g.Uneven,
 			Violations: g.Violations, Error: g.Error, AgeSeconds: int(s.GoalAge.Seconds()),
 		}
-		if s.GoalAge > time.Minute {
+		switch {
+		case slices.ContainsFunc(s.Findings, func(f finding.Finding) bool { return f.Name == finding.FailedCall }):
+			v.Goal.Summary = "unknown while calls fail; " + s.GoalAge.Round(time.Second).String() + " ago: " +
+				v.Goal.Summary
+		case s.GoalAge > time.Minute:
 			v.Goal.Summary += " (at the last rebalance, " + s.GoalAge.Round(time.Second).String() + " ago)"
 		}
 	}

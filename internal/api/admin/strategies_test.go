@@ -10,6 +10,8 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/judge"
 	"github.com/droverhq/drover/internal/strategy/swap"
 )
 
@@ -41,4 +43,9 @@ func TestViewKnowsTheStates(t *testing.T) {
 	assert.Equal(t, spec.ShadowRunning, shadowView(&swap.Status{Shadow: &swap.Shadow{State: swap.Running}}).State)
 	assert.Equal(t, spec.ShadowPreparing, shadowView(&swap.Status{Shadow: &swap.Shadow{State: swap.Preparing}}).State)
 	assert.Equal(t, spec.ShadowMissing, shadowView(&swap.Status{Shadow: &swap.Shadow{State: swap.Missing}}).State)
+}
+
+func TestAGoalIsNotCurrentWhileCallsFail(t *testing.T) {
+	s := swap.Status{Goal: &judge.Report{Measure: "shards"}, Findings: []finding.Finding{{Name: finding.FailedCall}}}
+	assert.Regexp(t, "^unknown while calls fail; 0s ago: no node", strategyView(s).Goal.Summary)
 }

@@ -49,7 +49,7 @@ var kinds = map[problem.Kind]struct {
 	problem.MethodNotAllowed: {http.StatusMethodNotAllowed, "The method is not allowed for this path",
 		"the Allow header lists the allowed methods"},
 	problem.Conflict: {http.StatusConflict, "The state of the cluster does not allow it now",
-		"check the cluster's state, then retry: drover cluster members, cluster shards, strategy list"},
+		"change the request or what prevents it; see drover cluster members, cluster shards and strategy list"},
 	problem.LogReplaced: {http.StatusConflict, "The log has been replaced",
 		"discard what you have read of it, and read it again from the start"},
 	problem.TooLarge: {http.StatusRequestEntityTooLarge, "The body is too large",

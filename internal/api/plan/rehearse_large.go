@@ -53,6 +53,9 @@ func rehearseLarge(
 		found[k].Detail += fmt.Sprintf(" (in a copy with %s and %s)", scheduler.Count(len(small.Members), noun),
 			scheduler.Count(len(small.Loads[t]), "shard"))
 	}
+	if len(found) > 0 && (len(small.Loads[t]) < len(in.Owners) || len(small.Members) < len(in.Candidates)) {
+		found = confirm(found, calls, t, next, *in)
+	}
 	if ours.Name == "" && len(found) == 0 {
 		return nil, cmp.Or(err, slow)
 	}
@@ -65,6 +68,35 @@ func rehearseLarge(
 		found = slices.Insert(found, 0, ours)
 	}
 	return found, cmp.Or(err, slow)
+}
+
+// confirm returns those findings from a reduced copy that also say something about the cluster. The copy merges shards
+// and numbers them again, which changes the meaning of a limit and of a term that selects shards. With such terms,
+// only failed calls and endless moves count. Unmet rules are taken from the cluster itself.
+func confirm(
+	found []finding.Finding, calls Strategies, t sharding.TypeName, spec protocol.StrategySpec, in pluginapi.Snapshot,
+) (confirmed []finding.Finding) {
+	s, has := calls.(subjects)
+	if !has {
+		return found
+	}
+	in.Config = spec.Config
+	subject := s.Subject(&coordinator.AskStrategy{Type: t, Spec: spec, Op: pluginapi.OpRebalance, Input: &in})
+	actual, distorted := cmp.Or(subject.Assess(&in), &judge.Report{}), subject.DependsOnShards(&in)
+	for _, f := range found {
+		keep := !distorted || f.Name == finding.FailedCall || f.Name == finding.NeverSettles
+		switch f.Name {
+		case finding.UnmetRule:
+			keep, f.Detail = len(actual.Unmet) > 0, "before any move, its goal has "+judge.UnmetText(actual.Unmet)
+		case finding.UnknownMetric:
+			keep = len(actual.Unreported) > 0
+		default:
+		}
+		if keep {
+			confirmed = append(confirmed, f)
+		}
+	}
+	return confirmed
 }
 
 // callAtFullSize has a strategy rebalance, and allocate as many shards as a leader asks for at once. It returns the

@@ -38,6 +38,9 @@ type TypeChecks struct {
 	Trust    trust.Policy      `cbor:"0,keyasint"`
 	Shadow   []finding.Finding `cbor:"1,keyasint,omitempty"` // from its real calls
 	Volatile bool              `cbor:"2,keyasint,omitempty"` // see VolatileReshard
+	// Entity and Metrics are from the leader's file. Entity is empty if that is unknown.
+	Entity  string   `cbor:"3,keyasint,omitempty"`
+	Metrics []string `cbor:"4,keyasint,omitempty"`
 }
 
 // Encode returns the number of the format, followed by compressed CBOR.

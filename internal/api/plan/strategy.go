@@ -12,11 +12,15 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/simulator/model"
+	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/strategies"
 )
@@ -59,8 +63,8 @@ func (s *simulation) specOf(to spec.PlanStrategy) (next protocol.StrategySpec, e
 	return next, nil
 }
 
-// checkStrategies applies the checks of a swap, in their order: trust, admission and the rehearsal. It returns the
-// changes that can be simulated, since an untrusted module is never run.
+// checkStrategies applies the checks of a swap, in their order: trust, admission, terms and the rehearsal. It
+// returns the changes that can be simulated, since an untrusted module is never run.
 func (s *simulation) checkStrategies(v *spec.PlanView, changes []spec.PlanStrategy, trial Trial) (
 	trusted []spec.PlanStrategy, err error,
 ) {
@@ -86,10 +90,50 @@ func (s *simulation) checkStrategies(v *spec.PlanView, changes []spec.PlanStrate
 				v.Notes = append(v.Notes, fmt.Sprintf("the strategy of %s: %s", to.Type, w.Message))
 			}
 		}
+		if err := s.checkTerms(v, to.Type, next, trial); err != nil {
+			return nil, err
+		}
 		s.rehearse(v, to, next)
 		trusted = append(trusted, to)
 	}
 	return trusted, nil
+}
+
+// checkTerms compares a policy with its type, and with the rules of the active one.
+func (s *simulation) checkTerms(v *spec.PlanView, t sharding.TypeName, next protocol.StrategySpec, trial Trial) error {
+	isBuiltin := func(of protocol.StrategySpec) bool {
+		_, builtin := strategies.NameOf(of.Digest)
+		return builtin || of.Digest == [32]byte{}
+	}
+	loaded, has := trial.(subjects)
+	active, _ := s.State.Strategy(t)
+	if !has || isBuiltin(next) && isBuiltin(active.Spec) {
+		return nil
+	}
+	m, err := model.Restore(s.ctx, s.from.Leader, nil)
+	if err != nil {
+		return err
+	}
+	m.Elect()
+	read := func(of protocol.StrategySpec, in *pluginapi.Snapshot) (d runner.Declared, err error) {
+		if isBuiltin(of) {
+			return d, nil
+		}
+		if _, err := trial.Admit(t, of); err != nil {
+			return d, err
+		}
+		return runner.DeclaredBy(s.ctx, loaded.Subject(&coordinator.AskStrategy{Type: t, Spec: of}).Strategy, in)
+	}
+	entry := config.Type{Name: string(t), Entity: s.from.Types[t].Entity}
+	entry.Load.Metrics = s.from.Types[t].Metrics
+	warnings, refusals := swap.CheckTerms(m.Machine, entry, next, read)
+	for _, w := range warnings {
+		v.Notes = append(v.Notes, w.Message)
+	}
+	for _, why := range refusals {
+		s.Refusals = append(s.Refusals, coordinator.Answer{Code: coordinator.CodeConflict, Err: problem.Detail(why)})
+	}
+	return s.ctx.Err()
 }
 
 func (s *simulation) rehearse(v *spec.PlanView, to spec.PlanStrategy, next protocol.StrategySpec) {

@@ -369,8 +369,9 @@ func waitWorked(ctx context.Context, c *client.Client, asked spec.StrategyView,
 		case f != nil && f.Verdict != "missing": // missing: it is fetched and compiled at present
 			return v, command.WithHint(fmt.Errorf("%s is active, and its first call failed: %s", whatOf(asked),
 				failureText(*f)),
-				fmt.Sprintf("see why: %s. After max_failures consecutive failures it is rolled back automatically; "+
-					"to roll back now: drover strategy rollback %s", askAgain, client.Printable(string(v.Type))))
+				fmt.Sprintf("see why: %s. After max_failures consecutive failures it is rolled back automatically, "+
+					"unless shards could leave its Require; to roll back now: drover strategy rollback %s (in that "+
+					"case with --force)", askAgain, client.Printable(string(v.Type))))
 		}
 		select {
 		case <-ctx.Done():

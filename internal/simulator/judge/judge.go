@@ -346,7 +346,7 @@ func isTemporary(in *pluginapi.Snapshot) bool {
 // Require. Its shards may wait for a permitted node, but it may not replace a strategy if running ones then have none.
 func (j *Judge) unallocated(goal *pluginapi.Goal, permitted *permissions) string {
 	in, excused := j.input, []uint32(nil)
-	if goal != nil && !j.Replaces { // a new strategy must find owners in the cluster as it is
+	if goal != nil && (!j.Replaces || j.Sampled) { // a new strategy must find owners in the cluster as it is
 		excused = slices.Sorted(slices.Values(goal.Unplaceable))
 	}
 	shards := slices.DeleteFunc(slices.Sorted(maps.Keys(j.declined)), func(shard uint32) bool {

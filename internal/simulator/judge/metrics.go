@@ -128,11 +128,13 @@ func hasLoad(in *pluginapi.Snapshot, name string, shard uint32) bool {
 	return int(shard) < len(values) && values[shard] > 0 && values[shard] != pluginapi.UnknownLoad
 }
 
-// unreportedMetrics returns those that a goal names and no node reports.
+// unreportedMetrics returns those that a goal names and for which nothing has a figure above 0. Servers report 0 for a
+// declared metric that their code never sets.
 func unreportedMetrics(in *pluginapi.Snapshot, goal *pluginapi.Goal) (names []string) {
-	reported := monitor.MetricNames(in)
 	for _, name := range MetricsOf(goal) {
-		if !slices.Contains(reported, name) {
+		ofShard := func(v uint32) bool { return v > 0 && v != pluginapi.UnknownLoad }
+		ofNode := func(n pluginapi.Node) bool { return n.Metric(name).Or(0) > 0 }
+		if !slices.ContainsFunc(in.Load.Metric(name), ofShard) && !slices.ContainsFunc(in.Nodes, ofNode) {
 			names = append(names, name)
 		}
 	}
@@ -144,7 +146,8 @@ func (j *Judge) UnknownMetrics() []finding.Finding {
 	if len(j.unreported) == 0 {
 		return nil
 	}
-	detail := fmt.Sprintf("its goal names the %s, which no node reports for this type", metricName(j.unreported[0]))
+	detail := fmt.Sprintf("its goal names the %s, which no node reports for this type, or only as 0",
+		metricName(j.unreported[0]))
 	return []finding.Finding{{Name: finding.UnknownMetric, Detail: detail, Advisory: true}}
 }
 

@@ -43,3 +43,17 @@ func TestOnlyViolationsFromAMetricExcuseAnAllocation(t *testing.T) {
 		assert.Equal(t, finding.NeedlessMoves, found[0].Name)
 	}
 }
+
+func TestAMetricWithoutAFigureIsUnreported(t *testing.T) {
+	j := judgeOf(t, stating(goal{Metric: "ghost"}))
+	for _, value := range []uint32{0, pluginapi.UnknownLoad, 1} {
+		in := cluster(2, 2)
+		in.Load.Metrics = []pluginapi.ShardMetric{{Name: "ghost", Values: slices.Repeat([]uint32{value}, 4)}}
+		text := j.Assess(in).String()
+		if value == 1 {
+			assert.Equal(t, `no node is above its share of the metric "ghost"`, text)
+		} else {
+			assert.Equal(t, `no node reports the metric "ghost", or only as 0`, text)
+		}
+	}
+}

@@ -134,13 +134,13 @@ func (r *Report) String() string {
 	}
 	var parts []string
 	for k := 0; k < len(r.Unreported) && r.Measure != costs; k++ {
-		parts = append(parts, "no node reports the "+metricName(r.Unreported[k]))
+		parts = append(parts, "no node reports the "+metricName(r.Unreported[k])+", or only as 0")
 	}
 	if r.Unplaceable > 0 {
 		parts = append(parts, "its rules allow no node for "+count(r.Unplaceable, "shard"))
 	}
 	if len(r.Unmet) > 0 {
-		parts = append(parts, unmetText(r.Unmet))
+		parts = append(parts, UnmetText(r.Unmet))
 	}
 	switch n := len(r.Violations); {
 	case n == 1:
@@ -152,7 +152,7 @@ func (r *Report) String() string {
 	}
 	distance := fmt.Sprintf("%.0f%% of the %s would have to move", max(100*r.Distance, 1), r.Measure)
 	switch {
-	case r.Measure == none:
+	case r.Measure == none, slices.Contains(r.Unreported, r.Metric) && r.Measure == metricName(r.Metric):
 	case r.Distance == 0:
 		parts = append(parts, "no node is above its share of the "+r.Measure)
 	case r.Hashed:
@@ -166,7 +166,8 @@ func (r *Report) String() string {
 // shownUnmet is enough for the requirements and the limits of a policy.
 const shownUnmet = 5
 
-func unmetText(unmet []string) string {
+// UnmetText quotes the unmet rules of a goal.
+func UnmetText(unmet []string) string {
 	var quoted []string
 	for _, text := range unmet[:min(len(unmet), shownUnmet)] {
 		quoted = append(quoted, fmt.Sprintf("%.200q", text))
@@ -179,5 +180,5 @@ func (j *Judge) UnmetRules() []finding.Finding {
 	if len(j.unmet) == 0 {
 		return nil
 	}
-	return []finding.Finding{{Name: finding.UnmetRule, Detail: "its goal has " + unmetText(j.unmet), Advisory: true}}
+	return []finding.Finding{{Name: finding.UnmetRule, Detail: "its goal has " + UnmetText(j.unmet), Advisory: true}}
 }

@@ -46,6 +46,17 @@ func (j *Judge) askTerms() *pluginapi.Terms {
 	return terms
 }
 
+// DependsOnShards reports whether the strategy is a policy with a limit, or with a term for only some shards.
+func (s *Subject) DependsOnShards(in *pluginapi.Snapshot) bool {
+	if s.Strategy == nil {
+		return false
+	}
+	terms, err := s.Strategy.Terms(s.Context, s.input(in))
+	return err == nil && terms != nil && slices.ContainsFunc(terms.List, func(t pluginapi.Term) bool {
+		return t.Kind == pluginapi.TermLimit || t.Shards != nil
+	})
+}
+
 // followOwners finds a shard that has come to a forbidden node since the last call. It may follow a pin, or return to
 // the node that has its state.
 func (j *Judge) followOwners() {

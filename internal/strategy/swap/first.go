@@ -99,8 +99,11 @@ func (w *files) decideOffer(ctx context.Context, f *filed) time.Duration {
 	ask, cancel := context.WithTimeout(ctx, driftEvery)
 	present, err := w.s.Of(ask, f.typ())
 	cancel()
+	unanswered := err != nil && kindOf(err) != problem.UnknownType
 	switch {
-	case err != nil && kindOf(err) != problem.UnknownType:
+	case unanswered && !f.first.refuseAt.IsZero() && !f.first.edited && ctx.Err() == nil:
+		return w.refuseType(f) // nodes with the same file have ended, and the quorum with them
+	case unanswered:
 		return firstPoll
 	case present.Seq > 0:
 		f.changed = f.changed || f.first.edited // it is proposed like any other change

@@ -44,10 +44,13 @@ type gate struct {
 	policy protocol.FindingPolicy
 	force  bool
 	known  []finding.Finding // before any rehearsal
+
+	refusesRequire bool // as in Status
 }
 
 func gateOf(present Status, force bool) *gate {
 	g := &gate{typ: present.Type, active: present.Spec, policy: present.Policy, force: force}
+	g.refusesRequire = present.RefusesRequire
 	g.policy.Enforce = g.policy.Enforce && !force
 	return g
 }
@@ -99,8 +102,9 @@ func (s *Service) pass(ctx context.Context, g *gate, next protocol.StrategySpec)
 		list = append(list, problem.Finding{
 			Rule: ruleRehearsal, Severity: string(host.SeverityWarning),
 			Message: "the rehearsal is incomplete: " + problem.Detail(unfinished),
-			Fix: fmt.Sprintf("the change takes effect unrehearsed: check it with drover strategy test MODULE "+
-				"--strict, watch drover strategy list for findings, or run drover strategy rollback %s", g.typ),
+			Fix: fmt.Sprintf("the change takes effect unrehearsed: check it with drover strategy test %s "+
+				"--strict, watch drover strategy list for findings, or run drover strategy rollback %s",
+				next.Source, g.typ),
 		})
 	}
 	for _, f := range list {

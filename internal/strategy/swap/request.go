@@ -60,6 +60,9 @@ func (s *Service) Swap(ctx context.Context, r Request) (Status, []problem.Findin
 		return Status{}, nil, err
 	}
 	now, err := s.after(ctx, r.Type)
+	if now.State == Reverted && now.Seq == present.Seq { // nothing has changed, so the failure is not this request's
+		now.State, now.Failure = Active, nil
+	}
 	return now, odd, err
 }
 

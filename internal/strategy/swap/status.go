@@ -53,6 +53,8 @@ type Status struct {
 	DefaultFuel uint64 `cbor:"27,keyasint,omitempty"`
 	// ModuleFiled says that the file of some node names the very module of Spec.
 	ModuleFiled bool `cbor:"28,keyasint,omitempty"`
+	// RefusesRequire says that the type's standbys rule out a policy with a Require.
+	RefusesRequire bool `cbor:"29,keyasint,omitempty"`
 }
 
 // FuelLimit returns the limit of a rebalance by the type's strategy or its shadow.
@@ -199,6 +201,7 @@ func (s *Service) serveStatus() ([]byte, error) {
 			one.ModuleFiled = slices.ContainsFunc(m.State().Filed(t), func(f metadata.Filed) bool {
 				return f.Spec.Digest == v.Spec.Digest
 			})
+			one.RefusesRequire = refusesRequire(m.State(), t)
 			shards, _ := m.State().NumShards(t)
 			one.DefaultFuel = uint64(host.Limits{}.FuelFor(nodes, int(shards), 0))
 			if f, failed := m.LastFailure(t); failed {

@@ -55,12 +55,16 @@ func UndeclaredMetrics(entry config.Type, d runner.Declared) *problem.Error {
 	if missing == nil {
 		return nil
 	}
+	keys := fmt.Sprintf("load.metrics = [%s]", strings.Join(append(all, missing...), ", "))
+	if entry.Entity != config.EntityWorker && entry.Load.URL == "" {
+		keys += " and a load.url"
+	}
 	return &problem.Error{
 		Kind: problem.RefusedStrategy,
 		Detail: fmt.Sprintf("the policy limits or balances %s, which %s does not declare as a metric",
 			strings.Join(missing, " and "), entry.Name),
-		Hint: fmt.Sprintf("correct the name, or write load.metrics = [%s] in the [[type]] on all nodes and restart "+
-			"them; docs/services/load.md says how to report a metric", strings.Join(append(all, missing...), ", ")),
+		Hint: fmt.Sprintf("correct the name, or write %s in the [[type]] on all nodes and restart them; "+
+			"docs/services/load.md says how to report a metric", keys),
 	}
 }
 
@@ -101,6 +105,11 @@ func (s *Service) checkMetrics(ctx context.Context, g *gate, next protocol.Strat
 	case refusal == nil:
 		return nil, nil
 	case !g.force:
+		if g.refusesRequire && len(d.Require) > 0 { // the leader would say so only after the nodes' restart
+			also := RequireWithStandbys(g.typ)
+			refusal.Detail += "; also, " + also.Detail
+			refusal.Hint += ". For the Require, " + also.Hint
+		}
 		return nil, refusal
 	}
 	s.noteUndeclared(g.typ, next, refusal)
@@ -142,39 +151,87 @@ type ruleCheck struct {
 	force bool // shards may leave their rules
 	// returns is set for a rollback. Standbys do not refuse it, because they have the data already.
 	returns bool
+	// promotes is set for a promotion.
+	promotes bool
 	// restores is set for the strategy of a backup. Only standbys that the type has by now refuse it.
 	restores bool
 
 	warnings []problem.Finding // the result
 }
 
-// checkRules refuses a change that takes shards out of their rules, or brings a Require to a type with standbys. The
-// module of next has been admitted and stored.
+// TermsReader evaluates a strategy for the nodes and shards of a snapshot.
+type TermsReader func(protocol.StrategySpec, *pluginapi.Snapshot) (runner.Declared, error)
+
+// ruleInput is what the check needs of the leader's state.
+type ruleInput struct {
+	active              protocol.StrategySpec
+	in                  *pluginapi.Snapshot
+	standbys, byDefault bool
+}
+
+func ruleInputOf(m *coordinator.Machine, name sharding.TypeName) ruleInput {
+	t := m.State().Type(name)
+	if t == nil {
+		return ruleInput{}
+	}
+	return ruleInput{t.StrategySpec(), m.StrategyInput(name), hasStandbys(t), leavesStandbys(m.State(), name)}
+}
+
+func hasStandbys(t *metadata.Type) bool { return t.HasReplicas() && t.StandbysWanted() > 0 }
+
+// refusesRequire reports whether standbys are sure to refuse a policy with a Require.
+func refusesRequire(s *metadata.State, name sharding.TypeName) bool {
+	t := s.Type(name)
+	return hasStandbys(t) || leavesStandbys(s, name) && !t.PolicyRequire().Possible()
+}
+
+// CheckTerms returns the warnings and the refusals that a swap without force gets for the terms of its policies. entry
+// is the type in the leader's file, or has no Entity if that is unknown.
+func CheckTerms(
+	m *coordinator.Machine, entry config.Type, next protocol.StrategySpec, read TermsReader,
+) (warnings []problem.Finding, refusals []error) {
+	c := &ruleCheck{typ: sharding.TypeName(entry.Name)}
+	state := ruleInputOf(m, c.typ)
+	if state.in == nil || sameTerms(state.active, next) {
+		return nil, nil
+	}
+	d, _ := read(next, state.in) // the rehearsal reports a policy that fails
+	if lack := UndeclaredMetrics(entry, d); lack != nil && entry.Entity != "" {
+		refusals = append(refusals, lack)
+	}
+	if err := c.run(state, next, read); err != nil {
+		refusals = append(refusals, err)
+	}
+	return c.warnings, refusals
+}
+
+// checkRules runs the check on the leader. The module of next has been admitted and stored.
 func (s *Service) checkRules(ctx context.Context, c *ruleCheck, next protocol.StrategySpec) error {
-	var active protocol.StrategySpec
-	var in *pluginapi.Snapshot
-	var standbys, byDefault bool
-	s.raft.View(func(m *coordinator.Machine) {
-		if t := m.State().Type(c.typ); t != nil {
-			active, in = t.StrategySpec(), m.StrategyInput(c.typ)
-			standbys, byDefault = t.HasReplicas() && t.StandbysWanted() > 0, leavesStandbys(m.State(), c.typ)
+	var state ruleInput
+	s.raft.View(func(m *coordinator.Machine) { state = ruleInputOf(m, c.typ) })
+	return c.run(state, next, func(spec protocol.StrategySpec, in *pluginapi.Snapshot) (runner.Declared, error) {
+		if _, builtin := s.cfg.BuiltinName(spec.Digest); builtin || spec.Digest == [32]byte{} {
+			return runner.Declared{}, nil
 		}
+		if refused := s.registry.Refusal(c.typ, spec.Digest); refused != nil {
+			return runner.Declared{}, refused
+		}
+		return s.Strategist.Declared(ctx, c.typ, spec, in)
 	})
+}
+
+// run refuses a change that takes shards out of their rules, or brings a Require to a type with standbys.
+func (c *ruleCheck) run(state ruleInput, next protocol.StrategySpec, read TermsReader) error {
+	active, in, standbys, byDefault := state.active, state.in, state.standbys, state.byDefault
 	mayHaveStandbys := (standbys || byDefault && !c.restores) && !c.returns
 	if in == nil || sameTerms(active, next) || c.force && !mayHaveStandbys {
 		return nil
 	}
-	var before runner.Declared
-	var unread error
-	if refused := s.registry.Refusal(c.typ, active.Digest); refused != nil {
-		unread = refused
-	} else {
-		before, unread = s.Strategist.Declared(ctx, c.typ, active, in)
-	}
+	before, unread := read(active, in)
 	var after runner.Declared // a policy that fails has no rules, and the rehearsal reports it
 	if mayHaveStandbys || len(before.Require) > 0 {
 		var err error
-		after, err = s.Strategist.Declared(ctx, c.typ, next, in)
+		after, err = read(next, in)
 		if isTimeout(err) {
 			return termsTimedOut(next)
 		}
@@ -187,12 +244,65 @@ func (s *Service) checkRules(ctx context.Context, c *ruleCheck, next protocol.St
 		}
 		return why
 	}
-	if _, builtin := s.cfg.BuiltinName(active.Digest); c.force || builtin || active.Digest == [32]byte{} {
+	if c.force {
 		return nil
 	}
 	if unread != nil {
-		return c.uncompared(active, unread)
+		return c.uncompared(active, next, unread)
 	}
+	if len(before.Require) == 0 {
+		return nil
+	}
+	if err := c.compare(active, next, before, after, in); err != nil {
+		return err
+	}
+	if err := c.compareAbsent(active, next, in, read); err != nil {
+		return err
+	}
+	c.warnings = append(c.warnings, problem.Finding{
+		Rule: ruleRequire, Severity: string(host.SeverityWarning),
+		Message: fmt.Sprintf("the old and the new Require were compared only on the %s that %s has now, and on "+
+			"unknown labels", scheduler.Count(len(in.Nodes), "node"), c.typ),
+		Fix: "if you have changed a Require, check it for nodes that are down or will join",
+	})
+	return nil
+}
+
+// compareAbsent compares the rules on two nodes that could join: one without labels, and one with all present tags,
+// but unknown values. A policy that fails for such a node is not held to it.
+func (c *ruleCheck) compareAbsent(active, next protocol.StrategySpec, in *pluginapi.Snapshot, read TermsReader) error {
+	const unknown = "unknown"
+	other := pluginapi.Node{Name: unknown, Zone: unknown, Weight: 100}
+	seen := map[string]bool{}
+	for _, n := range in.Nodes {
+		for _, tag := range n.Tags {
+			if !seen[tag.Key] {
+				seen[tag.Key], other.Tags = true, append(other.Tags, pluginapi.Tag{Key: tag.Key, Value: unknown})
+			}
+		}
+	}
+	pluginapi.SortTags(other.Tags)
+	names := []string{"a node without labels", "a node with other values for its zone and tags"}
+	for k, node := range []pluginapi.Node{{}, other} {
+		one := runner.OneNode(in.Type, len(in.Owners), node)
+		before, errBefore := read(active, one)
+		after, errAfter := read(next, one)
+		_, opened := before.Freed(after, one)
+		if errBefore != nil || errAfter != nil || opened == "" {
+			continue // a goal of v0.9.0 shows no rule that this node meets, so a missing one proves nothing here
+		}
+		one.Nodes[0].Name = names[k]
+		if err := c.compare(active, next, before, after, one); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compare refuses a change that releases shards from their rules on the nodes of a snapshot.
+func (c *ruleCheck) compare(
+	active, next protocol.StrategySpec, before, after runner.Declared, in *pluginapi.Snapshot,
+) error {
 	shards, node := before.Freed(after, in)
 	if len(shards) == 0 {
 		return nil
@@ -205,12 +315,15 @@ func (s *Service) checkRules(ctx context.Context, c *ruleCheck, next protocol.St
 		Kind: problem.RefusedStrategy,
 		Detail: fmt.Sprintf("%s of %s would leave the Require of %s, because %s %s: %s",
 			scheduler.Count(len(shards), "shard"), c.typ, active.Source, next.Source, how, shardRanges(shards)),
-		Hint: c.forceHint(),
+		Hint: c.forceHint(next),
 	}
 }
 
-func (c *ruleCheck) forceHint() string {
-	command := fmt.Sprintf("swap %s MODULE --force, or promote %[1]s --force for a shadow", c.typ)
+func (c *ruleCheck) forceHint(next protocol.StrategySpec) string {
+	command := fmt.Sprintf("swap %s %s --force, with any other flags as before", c.typ, next.Source)
+	if c.promotes {
+		command = fmt.Sprintf("promote %s --force", c.typ)
+	}
 	if c.returns {
 		command = fmt.Sprintf("rollback %s --force", c.typ)
 	}
@@ -219,11 +332,11 @@ func (c *ruleCheck) forceHint() string {
 
 // uncompared handles an active strategy that does not state its terms. One that fails to may well have rules. One that
 // is missing or not trusted is not run, and replacing it is the documented repair.
-func (c *ruleCheck) uncompared(active protocol.StrategySpec, cause error) error {
+func (c *ruleCheck) uncompared(active, next protocol.StrategySpec, cause error) error {
 	text := fmt.Sprintf("cannot tell whether shards of %s would leave a Require of %s: %s", c.typ, active.Source,
 		bounded(problem.Detail(cause)))
 	if _, failed := errors.AsType[*host.CallError](cause); failed || isTimeout(cause) {
-		return &problem.Error{Kind: problem.RefusedStrategy, Detail: text, Hint: c.forceHint()}
+		return &problem.Error{Kind: problem.RefusedStrategy, Detail: text, Hint: c.forceHint(next)}
 	}
 	c.warnings = append(c.warnings, problem.Finding{
 		Rule: ruleRequire, Severity: string(host.SeverityWarning), Message: text,

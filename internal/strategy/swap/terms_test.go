@@ -19,6 +19,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
+	"github.com/droverhq/drover/internal/strategy/runner"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )
@@ -315,4 +316,79 @@ func TestShardRangesAreBounded(t *testing.T) {
 		odd = append(odd, 2*i+1)
 	}
 	assert.Regexp(t, `^1, 3, .*, 39 and 5 more$`, shardRanges(odd))
+}
+
+func TestASwapSaysOnWhichNodesRulesWereCompared(t *testing.T) {
+	t.Parallel()
+	a := newTown(t).add("a", fileOf(t, policy(t, rule(1, 1))))
+	_, warnings, err := a.Swap(t.Context(), Request{Type: "ledger", Module: policy(t, rule(3, 1))})
+	require.NoError(t, err)
+	assert.Regexp(t, "compared only on the 1 node", warnings)
+	_, _, err = a.Swap(t.Context(), Request{Type: "ledger", Module: variant(t, 1), Source: "next.wasm"})
+	assert.Contains(t, hintOf(err), "drover strategy swap ledger next.wasm --force")
+}
+
+func TestRulesAreComparedOnAbsentNodes(t *testing.T) {
+	t.Parallel()
+	in := runner.OneNode("ledger", 8, pluginapi.Node{Name: "a", Tags: []pluginapi.Tag{{Key: "region", Value: "eu"}}})
+	region := func(n *pluginapi.Node) string { return append(n.Tags, pluginapi.Tag{})[0].Value }
+	rules := map[string]func(string) bool{
+		"eu": func(r string) bool { return r == "eu" }, "not us": func(r string) bool { return r != "us" },
+		"any region": func(r string) bool { return r != "" },
+	}
+	read := func(s protocol.StrategySpec, in *pluginapi.Snapshot) (d runner.Declared, _ error) {
+		d.Require = []pluginapi.Term{rule(1, 0)}
+		if rules[s.Source](region(&in.Nodes[0])) {
+			d.Require[0].Nodes[0] = 1
+		}
+		return d, nil
+	}
+	for next := range rules {
+		err := (&ruleCheck{typ: "ledger"}).compareAbsent(protocol.StrategySpec{Source: "eu"},
+			protocol.StrategySpec{Source: next}, in, read)
+		assert.Equal(t, next != "eu", err != nil, next)
+	}
+}
+
+func TestAMetricAndStandbysAreNamedAtOnce(t *testing.T) {
+	t.Parallel()
+	w := newTown(t)
+	w.region.Persistence, w.region.Standby = protocol.PersistEmbedded, 1
+	err := w.add("a", fileOf(t, variant(t, 1))).swapTo(policy(t, rule(1, 1), balance("cost")), false)
+	assert.Regexp(t, "does not declare.*has standbys", err)
+	assert.Regexp(t, "load.metrics.*load.url.*standby = 0", hintOf(err))
+}
+
+func TestARefusedNodeEndsWithoutALeader(t *testing.T) {
+	t.Parallel()
+	w, cfg := newTown(t), fileOf(t, policy(t, rule(1, 1)))
+	w.region.Persistence, w.region.DefaultStandby, w.offers = protocol.PersistEmbedded, true, true
+	w.add("a", cfg)
+	b := w.add("b", cfg)
+	b.watch()
+	require.Eventually(t, func() bool { return b.log.contains("cannot create type") }, patience, poll)
+	w.mu.Lock()
+	w.away = map[sharding.NodeID]bool{"a": true}
+	w.mu.Unlock()
+	require.Eventually(t, func() bool { return b.log.contains("the node ends") }, patience, poll)
+}
+
+func TestASwapThatChangesNothingReportsNoEarlierFailure(t *testing.T) {
+	t.Parallel()
+	w := newTown(t)
+	a := w.add("a", fileOf(t, variant(t, 1)))
+	w.markWorked()
+	now, _, err := a.Swap(t.Context(), Request{Type: "ledger", Module: variant(t, 2)})
+	require.NoError(t, err)
+	w.mu.Lock()
+	w.step(coordinator.Committed{Index: w.next(), Term: 1, Entry: &protocol.Entry{
+		Term: 1, Kind: protocol.KindStrategyOutcome, StrategyOutcome: &protocol.StrategyOutcome{
+			Type: "ledger", Seq: now.Seq, Finding: &protocol.StrategyFinding{Name: "unallocated", Revert: true},
+		},
+	}})
+	w.mu.Unlock()
+	require.Eventually(t, func() bool { return a.now().State == Reverted }, patience, poll)
+	now, _, err = a.Swap(t.Context(), Request{Type: "ledger", Limits: &Limits{Fuel: new(a.now().Spec.Fuel)}})
+	require.NoError(t, err)
+	assert.Equal(t, Active, now.State)
 }

@@ -119,6 +119,7 @@ func (s *Service) Serve(ctx context.Context, method string, body []byte) ([]byte
 			return nil, fmt.Errorf("change: %w", err)
 		}
 		check := &ruleCheck{typ: c.Type, force: c.Force, returns: c.Op == ChooseRollback}
+		check.promotes = c.Op == ChoosePromote
 		err := s.decideChoice(ctx, c, check)
 		return check.reply(err)
 	}
