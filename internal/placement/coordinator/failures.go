@@ -54,7 +54,8 @@ func (r *run) failedCalls(t *metadata.Type) []finding.Finding {
 	}
 	effect := "; it has worked before, so it stays active and shards stay in place: raise its limits or swap it"
 	if r.scheduler.Rules().Status() == protocol.RequirePresent {
-		effect = "; it stays active, so that its Require holds, and shards stay in place: raise its limits or swap it"
+		effect = "; so that its Require holds, it is rolled back only to a policy that is as strict, and shards " +
+			"stay in place: raise its limits or swap it"
 	}
 	return []finding.Finding{{Name: finding.FailedCall, Detail: metadata.Clip(r.failure.Failure.String()) + effect}}
 }

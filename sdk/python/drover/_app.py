@@ -3,7 +3,6 @@
 import asyncio
 import hmac
 import inspect
-import json
 import math
 import os
 import re
