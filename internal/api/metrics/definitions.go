@@ -63,7 +63,8 @@ var Definitions = []Definition{
 	{"drover_shards_unallocated", "Shards that need an owner and have none, by type. Leader only.", []string{"type"}},
 	{"drover_rule_violations",
 		"Owners, standbys and stale replicas on nodes that do not match the rule require, " +
-			"plus shards below its atleast or with standbys despite a policy's Require, by type. Leader only.",
+			"plus shards below its atleast, on nodes that a policy's Require forbids, or with standbys despite it, " +
+			"by type. Leader only.",
 		[]string{"type"}},
 	{"drover_shards_apart",
 		"Shards of a co-located type on another node than their leading shard, by type. Leader only.",

@@ -2,16 +2,16 @@ package metrics
 
 import (
 	"github.com/droverhq/drover/internal/api/admin"
-	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/sharding"
 )
 
 func (s scrape) rules(types []sharding.TypeName) {
 	violations, apart := make([]int, len(types)), make([]int, len(types))
-	s.Raft.ViewState(func(state *metadata.State) {
+	s.Raft.View(func() {
+		state := s.Raft.Machine.State()
 		for i, t := range types {
 			status := state.Rules(t)
-			apart[i], violations[i] = status.Colocation.Apart, status.BelowCount
+			apart[i], violations[i] = status.Colocation.Apart, status.BelowCount+s.Raft.Machine.Misplaced(t)
 			if known := state.Type(t); known != nil {
 				violations[i] += known.UnboundStandbys()
 			}

@@ -51,6 +51,9 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 	case RecordBackup:
 		return backupEntry(q)
 	case AdvanceRestore:
+		if r := m.checkRestore(&q.Body); r.Code != "" {
+			return nil, r
+		}
 		return &protocol.Entry{Kind: protocol.KindRestore, Restore: &q.Body}, Result{}
 	case Pause:
 		return &protocol.Entry{Kind: protocol.KindSetPaused, SetPaused: &protocol.SetPaused{On: q.On}}, Result{}

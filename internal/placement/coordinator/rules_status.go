@@ -22,6 +22,14 @@ type Obstacles struct {
 	Apart   string
 }
 
+// Misplaced counts the shards whose owners the Require of the type's policy forbids. Only the leader knows them.
+func (m *Machine) Misplaced(name sharding.TypeName) int {
+	if r := m.runs[name]; r != nil {
+		return len(r.scheduler.Rules().Misplaced())
+	}
+	return 0
+}
+
 // Obstacles returns those of a shard. Only the leader knows Blocked, Follows and Apart.
 func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o Obstacles) {
 	s, t, i := m.state, m.state.Type(name), uint32(shard)

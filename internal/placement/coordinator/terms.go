@@ -17,6 +17,7 @@ import (
 // covers what the scheduler does not decide:
 //
 //   - It refuses an operator's move or pin to a forbidden node, and holds such a request while that is not known.
+//   - It refuses to begin a restore while an empty shard is on a forbidden node.
 //   - It lifts the pins and aborts the copies that a new policy or new labels forbid.
 //   - It rolls a policy back only to one whose rules imply its own.
 //   - It puts into the log whether the strategy has a Require.
@@ -227,20 +228,68 @@ func (m *Machine) countInFlight(e *protocol.Entry) *int {
 	}
 }
 
-// checkRequire refuses to put a shard on the member in a slot, unless the policy is known to permit that. The log does
-// not tie an operator's decision to a strategy, so nothing is known while another may be activated first.
+// lacksTerms reports whether it is unknown if a shard is permitted on the member in a slot. The log does not tie an
+// operator's decision to a strategy, so nothing is known while another may be activated first.
+func (m *Machine) lacksTerms(t *metadata.Type, i, slot uint32) bool {
+	r := m.run(t)
+	return !m.cfg.Off.Rules.Operator &&
+		(!r.scheduler.Rules().Knows(i, m.state.MemberAt(slot)) || m.schedulers.ReadsTerms && r.reading.swaps > 0)
+}
+
+// checkRequire refuses to put a shard on the member in a slot, unless the policy is known to permit that.
 func (m *Machine) checkRequire(t *metadata.Type, i, slot uint32) Result {
 	r, who := m.run(t), m.state.MemberAt(slot)
 	switch rules := r.scheduler.Rules(); {
 	case m.cfg.Off.Rules.Operator:
-	case !rules.Knows(i, who) || m.schedulers.ReadsTerms && r.reading.swaps > 0:
-		return refuse(CodeUnavailable, "the leader has not been able to read whether the strategy of %s permits node "+
+	case m.lacksTerms(t, i, slot): // the request has been held, so a client's retry would only hide the cause
+		return refuse(CodeRefused, "the leader has not been able to read whether the strategy of %s permits node "+
 			"%s: see drover strategy list, and try again", t.Name(), who.Node)
 	case rules.Broken(i, who) != "":
 		return refuse(CodeRefused, "node %s may not have shard %d of %s, because the policy's %s forbids it: choose "+
 			"another node, or swap the policy", who.Node, i, t.Name(), rules.Broken(i, who))
 	}
 	return Result{}
+}
+
+// RestoreWaits begins the refusal of a restore that may succeed once shards have moved.
+const RestoreWaits = "a policy's Require is not known to hold for"
+
+// checkRestore refuses to begin a restore while rows could reach a forbidden node. An empty shard may have got its
+// owner, or begun a move, under an earlier strategy. From then on the scheduler keeps it on permitted nodes.
+func (m *Machine) checkRestore(q *protocol.Restore) Result {
+	if q.Stage != protocol.RestoreFilling || m.state.Restoring().UnderWay() {
+		return Result{}
+	}
+	shards, first := 0, ""
+	for _, t := range m.state.AllTypes() {
+		if !q.Covers(t.Name()) || m.state.Persistence(t.Name()) == "" {
+			continue
+		}
+		rules := m.run(t).scheduler.Rules()
+		for i := range t.NumShards() {
+			holders := []uint32{t.Owner(i), t.Target(i)}
+			if t.StoreOf(i) != 0 && t.StandbysWanted() == 0 { // the source of a move keeps its replica for a moment
+				for _, store := range t.Replicas(i).Set {
+					holders = append(holders, t.NodeWith(store).Slot)
+				}
+			}
+			k := slices.IndexFunc(holders, func(slot uint32) bool {
+				who := m.state.MemberAt(slot)
+				return slot != 0 && (!rules.Knows(i, who) || rules.Broken(i, who) != "")
+			})
+			if k < 0 {
+				continue
+			}
+			shards++
+			if first == "" {
+				first = fmt.Sprintf("shard %d of %s is on node %s", i, t.Name(), m.state.MemberAt(holders[k]).Node)
+			}
+		}
+	}
+	if shards == 0 {
+		return Result{}
+	}
+	return refuse(CodeRefused, "%s %s: %s", RestoreWaits, scheduler.Count(shards, "shard"), first)
 }
 
 // awaitsTerms reports whether a request cannot be judged yet.
@@ -255,8 +304,7 @@ func (m *Machine) awaitsTerms(req Request) bool {
 		return false
 	}
 	t, _ := findShard(m.state, q.Type, q.Shard)
-	return m.active && t != nil && t.Newest(q.To) != 0 &&
-		m.checkRequire(t, uint32(q.Shard), t.Newest(q.To)).Code == CodeUnavailable
+	return m.active && t != nil && t.Newest(q.To) != 0 && m.lacksTerms(t, uint32(q.Shard), t.Newest(q.To))
 }
 
 // releaseHeld answers the requests that need not or may not wait any longer.

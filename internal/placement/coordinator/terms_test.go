@@ -31,6 +31,7 @@ type modules struct {
 	noTerms bool // no terms can be had
 	hides   bool // the policy exports no terms
 	reads   int
+	traps   string // the node for which its Require cannot be evaluated
 	// probe, if set, is the result for a policy that exports no terms.
 	probe func(*pluginapi.Snapshot) protocol.RequireStatus
 }
@@ -57,7 +58,11 @@ func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *sch
 		return &scheduler.Terms{Status: protocol.RequirePresent}
 	}
 	terms, _ := policy.Strategy[inEU]{}.Terms(in)
-	return &scheduler.Terms{Status: protocol.RequirePresent, Require: terms.List[:1]}
+	out := &scheduler.Terms{Status: protocol.RequirePresent, Require: terms.List[:1]}
+	if n := in.NodeIndex(s.traps); n >= 0 {
+		out.Require[0].Nodes[n], out.Failed = 0, map[int]string{n: "trap: boom"}
+	}
+	return out
 }
 
 func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
@@ -166,7 +171,9 @@ func TestShardsWaitWithoutTerms(t *testing.T) {
 
 	assert.Empty(t, of[Answer](r.do(Requested{ID: 1, Request: MoveShard{"t", 0, "us"}})), "it is held")
 	r.at = r.at.Add(termsTimeout)
-	assert.Equal(t, CodeUnavailable, of[Answer](r.do(r.ticked()))[0].Code)
+	refusal := of[Answer](r.do(r.ticked()))[0]
+	assert.Equal(t, CodeRefused, refusal.Code)
+	assert.Contains(t, refusal.Err, "has not been able to read")
 
 	r.modules.noTerms = false
 	r.runInEU(2 * workerLease)
@@ -474,4 +481,57 @@ func TestAStatedOnFindingOutranksTheDefault(t *testing.T) {
 		k.add(c.node)
 		assert.Equal(t, c.want, k.m.state.FindingPolicy("t").Enforce, c.node)
 	}
+}
+
+func TestPreferKeepsNoShardOnAForbiddenWorker(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	r.swap("leastshard")
+	prefer := protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"name=us"}}
+	require.Empty(t, r.ask(SetRule{Body: prefer}).Err)
+	r.run(time.Minute)
+	require.Equal(t, []string{"us", "us"}, []string{r.owner(0), r.owner(1)})
+	r.swap("eu")
+	assert.Equal(t, 2, r.m.Misplaced("t"))
+	r.run(time.Minute)
+	assert.Equal(t, []string{"e1", "e1", "us"}, []string{r.owner(0), r.owner(1), r.owner(2)})
+	assert.Zero(t, r.m.Misplaced("t"))
+	r.runInEU(time.Minute)
+}
+
+func TestRestoreWaitsForShardsToLeaveForbiddenNodes(t *testing.T) {
+	k := newKeepers(t, 6, 0, "us")
+	k.readTerms()
+	k.settle()
+	prefer := protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"name=us"}}
+	require.Empty(t, k.ask(SetRule{Body: prefer}).Err)
+	begin := AdvanceRestore{Body: protocol.Restore{Backup: inc(7), Stage: protocol.RestoreFilling}}
+
+	k.modules.noTerms = true
+	require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("eu")}).Err)
+	assert.Contains(t, k.ask(begin).Err, RestoreWaits+" 6 shards")
+	k.modules.noTerms = false
+	k.settle()
+	assert.Contains(t, k.ask(begin).Err, RestoreWaits+" 2 shards")
+	assert.Contains(t, k.ask(begin).Err, "shard 0 of t is on node us")
+
+	k.add("ea")
+	for range 10 {
+		k.settle()
+	}
+	assert.Equal(t, []sharding.NodeID{"ea", "ea", "us"}, k.ownerNames()[:3])
+	assert.Empty(t, k.ask(begin).Err)
+}
+
+func TestAWorkerForWhichRequireFailsIsNamed(t *testing.T) {
+	r := newRuledRig(t, "e1", "e2")
+	r.modules.fails, r.modules.traps = true, "e3"
+	r.add("e3")
+	r.named["e1"].silent, r.named["e2"].silent = true, true
+	r.run(time.Minute)
+	assert.Equal(t, 4, r.running())
+	assert.Contains(t, r.m.Obstacles("t", 0).Blocked, "fails for node e3 (trap: boom)")
+	r.add("e4")
+	r.run(time.Minute)
+	assert.Equal(t, []string{"e4", "e4"}, []string{r.owner(0), r.owner(1)})
+	assert.Contains(t, r.ask(MoveShard{"t", 0, "e3"}).Err, "fails for node e3 (trap: boom)")
 }

@@ -1,6 +1,8 @@
 package scheduler
 
 import (
+	"slices"
+
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/decision"
@@ -173,9 +175,10 @@ func (s *Scheduler) check(intent Intent) refusal {
 		return refusal{reason: "it follows its leading shard"}
 	case g&belowCount != 0 && v.breaksCount(in, target):
 		return refusal{reason: "it would have fewer replicas on matching nodes than atleast asks for"}
-	case g&lessPreferred != 0 && target.Rank > v.ownerOf(i).Rank && s.hosts.isCandidate(in.from):
+	case g&lessPreferred != 0 && target.Rank > v.ownerOf(i).Rank && s.hosts.isCandidate(in.from) &&
+		!v.rules.leavesForbidden(in):
 		return refusal{reason: outranked}
-	case g&unstable != 0 && s.hosts.awaitsStability(in):
+	case g&unstable != 0 && s.hosts.awaitsStability(in) && !v.rules.leavesForbidden(in):
 		return refusal{reason: "a copy waits until the preferred nodes have been stable for migration.replace_after"}
 	case g&unreliable != 0 && s.failures.unreliability(in, target) != "":
 		return refusal{reason: s.failures.unreliability(in, target)}
@@ -259,6 +262,9 @@ func (s *Scheduler) isWanted(w *wait) bool {
 	case Rebalance:
 		wanted = !v.Resharding()
 	}
-	return wanted && seq == w.decision.Seq && (w.Target.IsZero() || s.hosts.isCandidate(w.Target)) &&
+	fits := w.Target.IsZero() || s.hosts.isCandidate(w.Target) ||
+		w.Cause == Reallocation && slices.Contains(s.permittedCandidates(w.Cause, i), w.Target) &&
+			v.rules.leavesForbidden(&w.Intent)
+	return wanted && seq == w.decision.Seq && fits &&
 		(w.Cause == Shutdown) == v.keepsShards(owner) && !s.check(w.Intent).refused()
 }

@@ -250,6 +250,9 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	b := batch{counted: true}
 	for k, i := range c.Shards {
 		in := s.view.intent(c.cause, i, owners[k], r.reason(k))
+		if c.cause == Reallocation {
+			in.Reason = s.rules.reason(i, in.Reason)
+		}
 		// A worker that ends does not wait for a successor. If the shard has moved since the call, the cause may be
 		// gone.
 		if (!in.Target.IsZero() || s.view.Fleet != nil && s.view.ownerOf(i).Ends) && in.epoch == c.epochs[k] {

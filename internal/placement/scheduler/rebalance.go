@@ -62,6 +62,7 @@ type rebalancer struct {
 type caller interface {
 	newCall(pluginapi.Op, Cause) *Call
 	ask(*Call)
+	permittedCandidates(Cause, uint32) []sharding.Member
 }
 
 func (r *rebalancer) hasQueuedMoves() bool { return len(r.queue) > 0 }
@@ -146,10 +147,7 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 	b.trial = new(r.budget.CopyBudget)
 	affordable := 0
 	for _, mv := range plan.Moves {
-		in := v.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), metadata.Clip(mv.Reason))
-		if rule := v.rules.Broken(mv.Shard, in.from); rule != "" {
-			in.Reason = metadata.Clip(fmt.Sprintf("the policy's %s forbids node %s", rule, in.from.Node))
-		}
+		in := v.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), v.rules.reason(mv.Shard, mv.Reason))
 		// State needs a target before it can leave.
 		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil
 		refused := r.admit(&b, in)
@@ -157,6 +155,7 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 			affordable++
 		}
 	}
+	r.admitStranded(&b, c, plan)
 	r.planStandbys(c, &standbyPlan{moves: plan.Standbys, ownersMove: affordable > 0, trial: b.trial})
 
 	r.reallocate(b.open)

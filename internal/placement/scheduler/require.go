@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"math/bits"
 	"slices"
@@ -27,6 +28,8 @@ type Terms struct {
 	Status protocol.RequireStatus
 	// Require is empty for a module that exports no terms, whatever its Status.
 	Require []pluginapi.Term
+	// Failed says for which nodes the Require cannot be evaluated, and why. Every rule forbids those.
+	Failed map[int]string
 }
 
 // ruleSet has a bit for each rule, of which there are at most pluginapi.MaxTerms.
@@ -114,6 +117,7 @@ type Rules struct {
 
 type evaluatedNode struct {
 	fails  ruleSet
+	trap   string // see Terms.Failed
 	labels *pluginapi.Node
 	reg    *metadata.Registration // the last one that was found to have those labels
 }
@@ -180,9 +184,37 @@ func (r *Rules) forbids(i uint32, who sharding.Member) bool { return r.broken(i,
 // Broken names the rules that are known to forbid a shard on a member, or returns "".
 func (r *Rules) Broken(i uint32, who sharding.Member) string {
 	if set := r.broken(i, who); set != 0 {
-		return r.terms.describe(set)
+		return r.terms.describe(set) + r.trapOf(who, ",")
 	}
 	return ""
+}
+
+// trapOf returns a clause about rules that cannot be evaluated for a member, or "".
+func (r *Rules) trapOf(who sharding.Member, end string) string {
+	if n := r.evaluated(who); n != nil && n.trap != "" {
+		return fmt.Sprintf(", which fails for node %s (%s)%s", who.Node, n.trap, end)
+	}
+	return ""
+}
+
+// Misplaced returns the shards whose owners the rules forbid, in ascending order.
+func (r *Rules) Misplaced() (shards []uint32) {
+	if !r.hasAny() {
+		return nil
+	}
+	var fails []ruleSet // by slot
+	for _, slot := range r.view.Slots() {
+		if n := r.evaluated(r.view.Node(slot).Member); n != nil && n.fails != 0 {
+			fails = append(fails, make([]ruleSet, max(int(slot)+1-len(fails), 0))...)
+			fails[slot] = n.fails
+		}
+	}
+	for i, slot := range r.view.Owners() {
+		if int(slot) < len(fails) && fails[slot] != 0 && fails[slot]&r.terms.selecting(uint32(i)) != 0 {
+			shards = append(shards, uint32(i))
+		}
+	}
+	return shards
 }
 
 // of names the rules that apply to a shard, or returns "".
@@ -250,13 +282,14 @@ func (r *Rules) waitsFor(i uint32, members []sharding.Member) string {
 		return ""
 	}
 	var set ruleSet
+	var trap string
 	for _, who := range members {
-		set |= r.broken(i, who)
+		set, trap = set|r.broken(i, who), cmp.Or(trap, r.trapOf(who, ","))
 	}
 	if set == 0 {
 		set = r.terms.selecting(i)
 	}
-	return "it waits for a node that the policy's " + r.terms.describe(set) + " permits"
+	return "it waits for a node that the policy's " + r.terms.describe(set) + trap + " permits"
 }
 
 // Rules returns what is known of the strategy's Require.
@@ -279,7 +312,7 @@ func (s *Scheduler) TakeTerms(c *Call, terms *Terms) {
 	if len(terms.Require) > 0 || r.terms.Status == protocol.RequireNotFound {
 		r.nodes = make(map[sharding.Member]*evaluatedNode, len(c.members))
 		for n, who := range c.members {
-			r.nodes[who] = &evaluatedNode{fails: terms.failedBy(n), labels: &c.Input.Nodes[n]}
+			r.nodes[who] = &evaluatedNode{fails: terms.failedBy(n), trap: terms.Failed[n], labels: &c.Input.Nodes[n]}
 		}
 	}
 	if r.deferred {
@@ -291,13 +324,13 @@ func (s *Scheduler) TakeTerms(c *Call, terms *Terms) {
 }
 
 // widen returns a call in the place of an allocation that offers some of its shards only forbidden nodes, because the
-// permitted ones are less preferred, less healthy or have failed.
+// permitted ones are less preferred, less healthy or have failed. An optional move gets no wider choice.
 //
 // A call has one list of candidates. So it keeps either the other shards, or those that have the same rules, and the
 // sources ask again for the rest. The groups take turns, so that one which the strategy declines holds up no other.
 func (s *Scheduler) widen(c *Call) *Call {
 	r := s.rules
-	if !r.hasAny() || c.cause == Reallocation || c.cause == PreferredNode {
+	if !r.hasAny() || c.cause == PreferredNode {
 		return c
 	}
 	type group struct {
@@ -307,8 +340,11 @@ func (s *Scheduler) widen(c *Call) *Call {
 	groups, byRules := []group{{}}, map[ruleSet]int{}
 	for _, i := range c.Shards {
 		set := r.terms.selecting(i)
+		if c.cause == Reallocation && !r.forbids(i, s.view.ownerOf(i).Member) {
+			set = 0
+		}
 		k, known := byRules[set]
-		if !known && r.Strands(c, i) {
+		if !known && set != 0 && r.Strands(c, i) {
 			if candidates := s.permittedCandidates(c.cause, i); len(candidates) > 0 {
 				k, groups = len(groups), append(groups, group{candidates: candidates})
 			}
@@ -330,17 +366,55 @@ func (s *Scheduler) widen(c *Call) *Call {
 }
 
 // permittedCandidates returns the candidates that are not forbidden for a shard. For one without an owner they are the
-// healthiest of the permitted nodes, since any owner is better than none.
+// healthiest of the permitted nodes, since any owner is better than none. One that leaves a forbidden node is in
+// service meanwhile, so it accepts a slow node, but none with a worse condition.
 func (s *Scheduler) permittedCandidates(cause Cause, i uint32) []sharding.Member {
 	nodes := s.hosts.candidates
 	if cause == Allocation {
 		nodes = s.view.Living()
+	} else if cause == Reallocation {
+		nodes = slices.DeleteFunc(slices.Clone(s.view.Living()), func(who sharding.Member) bool {
+			return !s.hosts.isCandidate(who) && s.view.grade(who) > metadata.Slow
+		})
 	}
 	full := func(who sharding.Member) bool { return !s.view.hasCapacity(who) }
 	return s.hosts.findCandidates(slices.DeleteFunc(s.rules.permitted(i, nodes), full))
 }
 
-// fallback is Fallback among the candidates that the rules do not forbid.
+// admitStranded adds to a plan the shards on forbidden nodes for which its call had no permitted candidate. They get
+// their targets from an allocation, which widen can give other candidates.
+func (r *rebalancer) admitStranded(b *batch, c *Call, plan *pluginapi.Plan) {
+	rules, stranded := r.view.rules, map[ruleSet]bool{}
+	var planned metadata.ShardSet
+	for _, mv := range plan.Moves {
+		planned.Add(mv.Shard)
+	}
+	for _, i := range rules.Misplaced() {
+		set := rules.terms.selecting(i)
+		if _, known := stranded[set]; !known {
+			stranded[set] = rules.Strands(c, i) && len(r.permittedCandidates(Reallocation, i)) > 0
+		}
+		if stranded[set] && !planned.Has(i) && !b.full() {
+			r.admit(b, r.view.openIntent(Rebalance, i))
+		}
+	}
+}
+
+// leavesForbidden reports whether an intent takes a shard off a node that the rules forbid. That outranks prefer.
+func (r *Rules) leavesForbidden(in *Intent) bool {
+	return in.Role == Owner && r.forbids(in.Shard, in.from)
+}
+
+// reason says why a shard leaves a forbidden node, or else returns the strategy's own reason.
+func (r *Rules) reason(i uint32, own string) string {
+	from := r.view.ownerOf(i).Member
+	if rule := r.Broken(i, from); rule != "" {
+		own = fmt.Sprintf("the policy's %s forbids node %s", rule, from.Node)
+	}
+	return metadata.Clip(own)
+}
+
+// fallback is Fallback among the candidates that the rules do not forbid, and if possible are known to permit.
 func (r *Rules) fallback(c *Call) pluginapi.Homes {
 	if !r.hasAny() {
 		return Fallback(c.Input, c.Shards)
@@ -359,6 +433,7 @@ func (r *Rules) fallback(c *Call) pluginapi.Homes {
 		in.Candidates = slices.DeleteFunc(slices.Clone(in.Candidates), func(n int) bool {
 			return r.forbids(shards[0], c.members[n])
 		})
+		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return !r.Knows(shards[0], c.members[n]) })
 		chosen := Fallback(&in, shards)
 		for j, k := range positions {
 			homes.Nodes[k] = chosen.Nodes[j]

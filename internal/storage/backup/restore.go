@@ -6,12 +6,15 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
@@ -109,7 +112,28 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 			return at, err
 		}
 	}
-	return at, r.cluster.Advance(ctx, at)
+	return at, r.enter(ctx, at)
+}
+
+// enter puts the restore into the log. The leader refuses that until the empty shards have left the nodes that their
+// policies forbid, so it waits while they make progress.
+func (r *restore) enter(ctx context.Context, at protocol.Restore) error {
+	since := map[string]time.Time{} // by refusal, which has the number of such shards
+	for {
+		err := r.cluster.Advance(ctx, at)
+		if !rpc.HasKind(err, problem.Conflict) || !strings.HasPrefix(problem.Detail(err), coordinator.RestoreWaits) {
+			return err
+		}
+		why := problem.Detail(err)
+		since[why] = cmp.Or(since[why], time.Now())
+		if time.Since(since[why]) > patience {
+			return conflict("see drover shard explain; add a node that the policy permits, or resume rebalancing; "+
+				"then run the same command again", "no data was restored, because %s", why)
+		}
+		if err := wait.For(ctx, violationPollInterval); err != nil {
+			return err
+		}
+	}
 }
 
 // refuseRepeat refuses types that a finished restore of the same backup has covered. It unseals them first, since an

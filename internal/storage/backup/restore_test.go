@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
@@ -87,5 +88,33 @@ func TestEachRestoreOfABackupHasHigherEpochs(t *testing.T) {
 				granted = c.got.Above
 			}
 		}
+	})
+}
+
+// misplaced is an empty cluster of which one shard leaves a forbidden node in each interval.
+type misplaced struct {
+	versioned
+	since time.Time
+	every time.Duration
+}
+
+func (c misplaced) Advance(context.Context, protocol.Restore) error {
+	if left := 3 - int(time.Since(c.since)/c.every); left > 0 {
+		return conflict("", "%s %d shards", coordinator.RestoreWaits, left)
+	}
+	return errAccepted
+}
+
+func TestRestoreWaitsWhileShardsLeaveForbiddenNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		restore := func(every time.Duration) error {
+			var file bytes.Buffer
+			w, err := Options{}.begin(&file, Survey{}.head())
+			require.NoError(t, err)
+			require.NoError(t, w.End())
+			return Restore(t.Context(), misplaced{versioned{version: protocol.Version}, time.Now(), every}, &file)
+		}
+		require.ErrorIs(t, restore(patience-time.Second), errAccepted)
+		require.ErrorContains(t, restore(patience+time.Second), "no data was restored")
 	})
 }

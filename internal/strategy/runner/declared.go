@@ -48,7 +48,7 @@ func DeclaredBy(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snap
 	if len(in.Nodes) == 0 {
 		in = OneNode(in.Type, len(in.Owners), pluginapi.Node{})
 	}
-	terms, err := retryTimeouts(func() (*pluginapi.Terms, error) { return strategy.Terms(ctx, in) })
+	terms, err := retryTimeouts(func() (*pluginapi.Terms, error) { return strategy.Terms(ctx, withoutCandidates(in)) })
 	if err != nil {
 		return d, err
 	}

@@ -95,6 +95,8 @@ type loading struct {
 	// ignoresCapacity is what the module says of itself.
 	ignoresCapacity bool
 	exports         atomic.Int32 // see terms.go
+	// traps has a map for each type, from the labels of nodes to how Require fails for them. See traps.go.
+	traps sync.Map
 }
 
 const (
@@ -440,7 +442,7 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 	s.count(&a, d.Calls())
 	out.Homes, out.Plan = d.Homes, d.Plan
 	out.Record, out.Terms = d.InputDigest, s.termsOf(l, strategy, a.Input)
-	out.Failure = failureOf(d.Err)
+	out.Failure = s.failureFor(l, strategy, a.Input, d.Err)
 	return out, d
 }
 

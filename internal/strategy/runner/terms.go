@@ -99,7 +99,13 @@ func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinat
 
 // evaluate calls a module for its terms, and notes what it exports. It returns nil unless that is a Require.
 func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
-	terms, err := strategy.Terms(s.ctx, in)
+	if _, traps := l.traps.Load(in.Type); traps {
+		return s.evaluateInParts(l, strategy, in)
+	}
+	terms, err := strategy.Terms(s.ctx, withoutCandidates(in))
+	if isFault(err) && l.exports.Load() == exportsRequire {
+		return s.evaluateInParts(l, strategy, in)
+	}
 	if err != nil {
 		return nil
 	}
@@ -107,7 +113,7 @@ func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi
 		l.exports.Store(exportsNoTerms)
 		return nil
 	}
-	rules := slices.DeleteFunc(terms.List, func(t pluginapi.Term) bool { return t.Kind != pluginapi.TermRequire })
+	rules := requireIn(terms)
 	if len(rules) == 0 {
 		l.exports.Store(exportsNoRequire)
 		return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/policy"
@@ -71,4 +72,82 @@ func TestReadTerms(t *testing.T) {
 			}
 		})
 	}
+}
+
+// touchy has a Require that traps in the zone "bad", and a Limit that traps in the zone "odd".
+type touchy struct{}
+
+func (touchy) Policy(*policy.Config) policy.Policy {
+	outside := func(n *pluginapi.Node, zone string) bool {
+		if n.Zone == zone {
+			panic("boom")
+		}
+		return n.Zone != "us"
+	}
+	return policy.Policy{
+		Require: []policy.Rule{{
+			Shards: func(shard uint32) bool { return shard == 5 },
+			Nodes:  func(n *pluginapi.Node) bool { return outside(n, "bad") },
+		}},
+		Limit: []policy.Limit{{Of: "mem", Most: func(n *pluginapi.Node) uint64 { outside(n, "odd"); return 9 }}},
+	}
+}
+
+type counted struct {
+	policy.Strategy[touchy]
+	calls *int
+}
+
+func (c counted) Terms(in *pluginapi.Snapshot) (pluginapi.Terms, error) {
+	*c.calls++
+	return c.Strategy.Terms(in)
+}
+
+func TestATrapExcludesOnlyItsNode(t *testing.T) {
+	s, l, calls := New(Config{Logger: slog.New(slog.DiscardHandler)}), &loading{}, 0
+	defer func() { require.NoError(t, s.Close()) }()
+	strategy, err := host.NewNative("touchy", counted{calls: &calls}, nil)
+	require.NoError(t, err)
+	in := &pluginapi.Snapshot{Owners: make([]uint32, 8)}
+	for n := range 500 {
+		in.Nodes = append(in.Nodes, pluginapi.Node{Name: fmt.Sprintf("%03d", n), Zone: "eu", Weight: 100})
+		in.Candidates = append(in.Candidates, n)
+	}
+	read := func() *scheduler.Terms {
+		calls = 0
+		return s.readTerms(l, strategy, &coordinator.AskTerms{Input: in})
+	}
+
+	in.Nodes[1].Zone, in.Nodes[2].Zone = "odd", "us"
+	terms := read()
+	require.NotNil(t, terms)
+	assert.Empty(t, terms.Broken(5, 1), "a Limit is not evaluated")
+	declared, err := DeclaredBy(t.Context(), strategy, in)
+	require.NoError(t, err)
+	assert.Equal(t, Declared{Require: terms.Require, Metrics: []string{"mem"}}, declared)
+	failure := s.failureFor(l, strategy, in, strategy.Rebalance(t.Context(), in).Err)
+	assert.Regexp(t, "^for node 001: .*boom", failure.Detail)
+
+	in.Nodes[300].Zone = "bad"
+	terms = read()
+	require.NotNil(t, terms)
+	assert.Less(t, calls, 25)
+	for n := range in.Nodes {
+		assert.Equal(t, n == 2 || n == 300, terms.Broken(5, n) != "", n)
+		assert.Empty(t, terms.Broken(4, n))
+	}
+	assert.Contains(t, terms.Failed[300], "boom")
+	assert.Equal(t, terms, read())
+	assert.Equal(t, 1, calls, "the node is remembered")
+
+	for n := range 400 {
+		in.Nodes[n].Zone = "bad"
+	}
+	for reads := 0; read() == nil; reads++ {
+		require.Less(t, reads, 20)
+		require.LessOrEqual(t, calls, 2*maxFailedCalls)
+	}
+	assert.Len(t, read().Failed, 400)
+	in.Nodes[300].Zone = "eu"
+	assert.Empty(t, read().Broken(5, 300), "its labels have changed")
 }
