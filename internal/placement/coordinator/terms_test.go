@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"testing"
 	"time"
 
@@ -534,4 +535,31 @@ func TestAWorkerForWhichRequireFailsIsNamed(t *testing.T) {
 	r.run(time.Minute)
 	assert.Equal(t, []string{"e4", "e4"}, []string{r.owner(0), r.owner(1)})
 	assert.Contains(t, r.ask(MoveShard{"t", 0, "e3"}).Err, "fails for node e3 (trap: boom)")
+}
+
+func TestAShardLeavesAForbiddenNodeForASlowOneButNotAFailingOne(t *testing.T) {
+	owners := map[protocol.Fault]sharding.NodeID{protocol.FaultSlowDisk: "ea", protocol.FaultService: "us"}
+	for fault, want := range owners {
+		k := newKeepers(t, 2, 0, "us")
+		k.readTerms()
+		require.Empty(t, k.ask(Pause{On: true}).Err)
+		for _, n := range []string{"ea", "ub", "uc"} {
+			k.add(n)
+		}
+		report := func(node sharding.NodeID, r *protocol.HealthReport) {
+			r.Dependencies = []protocol.DependencyReport{{Type: "t", Fault: protocol.FaultService}}
+			if node == "ea" && fault == protocol.FaultService {
+				r.Dependencies[0].Error = "refused"
+			} else if node == "ea" {
+				r.SyncMicros = 300_000
+			}
+		}
+		k.observe(time.Minute, report)
+		require.NotZero(t, k.m.state.Type("t").NodeNamed("ea").Severity, fault)
+		require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("eu")}).Err)
+		require.Empty(t, k.ask(Pause{}).Err)
+		k.observe(20*time.Second, report)
+		s := k.shards()[0]
+		assert.Equal(t, want, cmp.Or(s.Target.Node, s.Owner.Node))
+	}
 }

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/host"
@@ -84,7 +85,31 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 		return nil
 	}
 	subject := judge.Subject{Context: s.ctx, Strategy: strategy, IgnoresCapacity: ignoresCapacity(l)}
-	return subject.Assess(a.Input)
+	report := subject.Assess(a.Input)
+	if report != nil && report.Unplaceable > 0 {
+		if terms := s.termsOf(l, strategy, a.Input); terms != nil {
+			report.Unplaceable = min(report.Unplaceable, unplaceable(Declared{Require: terms.Require}, a.Input))
+		}
+	}
+	return report
+}
+
+// unplaceable counts the shards whose rules permit neither a candidate nor an owner that is up. A goal considers only
+// the candidates, from which prefer or health may have removed a node that the leader uses all the same.
+func unplaceable(d Declared, in *pluginapi.Snapshot) (shards int) {
+	offered := map[uint64]bool{} // by the rules of a shard
+	for shard, owner := range in.Owners {
+		rules := d.rulesOf(uint32(shard))
+		if _, known := offered[rules]; !known {
+			offered[rules] = slices.ContainsFunc(in.Candidates, func(n int) bool { return d.permits(rules, n) })
+		}
+		placed := owner != pluginapi.NoOwner && in.Nodes[owner].State == pluginapi.StateUp &&
+			d.permits(rules, int(owner))
+		if !offered[rules] && !placed {
+			shards++
+		}
+	}
+	return shards
 }
 
 // Goal returns how far a type was from its goal at a rebalance of this leader's term, and how long ago. It returns nil

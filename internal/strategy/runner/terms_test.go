@@ -151,3 +151,15 @@ func TestATrapExcludesOnlyItsNode(t *testing.T) {
 	in.Nodes[300].Zone = "eu"
 	assert.Empty(t, read().Broken(5, 300), "its labels have changed")
 }
+
+func TestAShardOnAHiddenPermittedNodeIsPlaceable(t *testing.T) {
+	d := Declared{Require: []pluginapi.Term{{Nodes: []uint64{0, 1, 1}, Shards: []byte{0b1111}}}}
+	up := pluginapi.Node{State: pluginapi.StateUp}
+	in := &pluginapi.Snapshot{
+		Nodes:      []pluginapi.Node{up, up, {State: pluginapi.StateLeaving}},
+		Candidates: []int{0}, Owners: []uint32{0, 1, 2, pluginapi.NoOwner, 0},
+	}
+	assert.Equal(t, 3, unplaceable(d, in))
+	in.Candidates = []int{0, 1}
+	assert.Zero(t, unplaceable(d, in))
+}
