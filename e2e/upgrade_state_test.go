@@ -88,7 +88,7 @@ func (n *node) awaitDefaultStrategies() {
 		}
 		for _, s := range v.Strategies {
 			_, digest, _ := strategies.Builtin(strings.TrimPrefix(s.Source, "builtin:"))
-			if s.Digest != digest {
+			if s.Digest != "sha256:"+digest {
 				return fmt.Errorf("a type has %+v", s)
 			}
 			for _, d := range s.Drift {
