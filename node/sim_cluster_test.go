@@ -180,7 +180,8 @@ func (m *simMachine) start() {
 		defer close(p.done)
 		pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("node", m.name))) // for goroutines.txt
 		err := p.Run(ctx)
-		_, lostTells := errors.AsType[*dataplane.LostTellsError](err)                 // simTells.check decides whether that is allowed
+		// simTells.check decides whether lost tells are allowed.
+		_, lostTells := errors.AsType[*dataplane.LostTellsError](err)
 		keptReplicas := p.ending.Load() && errors.Is(err, membership.ErrReplicasLeft) // it is started with its disk
 		if supervised || lostTells || keptReplicas {
 			s.logf("EXIT of node %s: %v", m, err)
