@@ -9,7 +9,7 @@ type FindingPolicy struct {
 }
 
 // IsZero reports whether the policy is the default.
-func (p FindingPolicy) IsZero() bool { return !p.Enforce && len(p.Allow) == 0 }
+func (p FindingPolicy) IsZero() bool { return !p.Enforce && !p.Stated && len(p.Allow) == 0 }
 
 // Rejection says why the last change of a node's strategy file did not take effect. The zero value is none.
 type Rejection struct {
