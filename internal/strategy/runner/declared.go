@@ -21,6 +21,9 @@ type Declared struct {
 	Metrics []string         // that its limits and balances name
 }
 
+// ErrSlowGoal says that a module exports no terms, and that its goal has timed out. It comes with host.ErrBudget.
+var ErrSlowGoal = errors.New("its goal is too slow")
+
 // Declared loads a strategy that this node may run, and returns DeclaredBy of it.
 func (s *Strategist) Declared(
 	ctx context.Context, t sharding.TypeName, spec protocol.StrategySpec, in *pluginapi.Snapshot,
@@ -96,16 +99,16 @@ func retryTimeouts[T any](call func() (T, error)) (result T, err error) {
 }
 
 // requireOfGoal derives the rules of a policy built with v0.9.0, which exports no terms. Its goal shows a Require only
-// once that is broken, so each trial puts all shards on one of trialNodes.
+// once that is broken, so each trial puts the shards that it examines on one of trialNodes.
 func requireOfGoal(
 	ctx context.Context, strategy *host.Strategy, in *pluginapi.Snapshot,
 ) (rules []pluginapi.Term, _ error) {
 	nodes, groups := trialNodes(in, false)
 	for k, group := range groups[:min(len(groups), pluginapi.MaxTerms)] {
-		trial := OneNode(in.Type, len(in.Owners), nodes[k])
+		trial := OneNode(in.Type, min(len(in.Owners), goalShards), nodes[k])
 		goal, err := retryTimeouts(func() (*pluginapi.Goal, error) { return strategy.Goal(ctx, trial) })
 		if errors.Is(err, host.ErrBudget) {
-			return nil, err
+			return nil, fmt.Errorf("%w: %w", ErrSlowGoal, err)
 		}
 		if err != nil || goal == nil { // the rehearsal reports a goal that fails
 			break

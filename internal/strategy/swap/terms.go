@@ -137,7 +137,7 @@ func isTimeout(err error) bool {
 	return errors.Is(err, host.ErrBudget) || errors.Is(err, context.DeadlineExceeded)
 }
 
-func termsTimedOut(spec protocol.StrategySpec) error {
+func termsTimedOut(spec protocol.StrategySpec) timedOutError {
 	return timedOutError{&problem.Error{
 		Kind:   problem.Unavailable,
 		Detail: fmt.Sprintf("strategy %s did not state its terms in time, so the change was not judged", spec.Source),
@@ -233,7 +233,7 @@ func (c *ruleCheck) run(state ruleInput, next protocol.StrategySpec, read TermsR
 		var err error
 		after, err = read(next, in)
 		if isTimeout(err) {
-			return termsTimedOut(next)
+			return c.timedOut(next, err)
 		}
 	}
 	// The default adds no standbys to a type that already has a Require.
@@ -266,6 +266,26 @@ func (c *ruleCheck) run(state ruleInput, next protocol.StrategySpec, read TermsR
 		Fix: "if you have changed a Require, check it for nodes that are down or will join",
 	})
 	return nil
+}
+
+// timedOut handles a new strategy that has not stated its terms in time. Force passes one that has only a goal, which
+// rarely hides a Require. A restore does not, since its rows would reach the standbys at once.
+func (c *ruleCheck) timedOut(next protocol.StrategySpec, cause error) error {
+	refusal := termsTimedOut(next)
+	switch {
+	case c.restores:
+		refusal.problem.Hint = fmt.Sprintf("restore again when the node is less busy, or first activate the strategy "+
+			"with more time: drover strategy swap %s MODULE --budget DURATION", c.typ)
+	case c.force && errors.Is(cause, runner.ErrSlowGoal):
+		c.warnings = append(c.warnings, problem.Finding{
+			Rule: ruleRequire, Severity: string(host.SeverityWarning),
+			Message: fmt.Sprintf("the goal of %s has timed out, so it may have a Require, which would not bind the "+
+				"standbys of %s", next.Source, c.typ),
+			Fix: "raise its budget, so that the leader can find out",
+		})
+		return nil
+	}
+	return refusal
 }
 
 // compareAbsent compares the rules on two nodes that could join: one without labels, and one with all present tags,

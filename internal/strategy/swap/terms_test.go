@@ -392,3 +392,25 @@ func TestASwapThatChangesNothingReportsNoEarlierFailure(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, Active, now.State)
 }
+
+func TestOnlyForcePassesASlowGoalWithStandbys(t *testing.T) {
+	t.Parallel()
+	slow, err := os.ReadFile("testdata/slowgoal.wasm")
+	require.NoError(t, err)
+	w, cfg := newTown(t), fileOf(t, variant(t, 1))
+	w.region.Persistence, w.region.Standby = protocol.PersistEmbedded, 1
+	cfg.Types[0].Fuel, cfg.Types[0].Budget = 1<<40, 50*time.Millisecond
+	a := w.add("a", cfg)
+	require.Equal(t, problem.Unavailable, kindOf(a.swapTo(slow, false)))
+
+	spec := a.now().Spec
+	spec.Digest = digest.Of(slow)
+	err = a.Restore(t.Context(), "ledger", spec, slow, nil)
+	require.Equal(t, problem.Unavailable, kindOf(err))
+	assert.Regexp(t, "drover strategy swap ledger .*--budget", hintOf(err))
+
+	now, warnings, err := a.Swap(t.Context(), Request{Type: "ledger", Module: slow, Force: true})
+	require.NoError(t, err)
+	assert.Equal(t, spec.Digest, now.Spec.Digest)
+	assert.Regexp(t, "may have a Require", warnings)
+}
