@@ -45,6 +45,9 @@ func (m *Machine) Findings(name sharding.TypeName) []finding.Finding {
 	}
 	found := r.failedCalls(t)
 	if found == nil {
+		found = r.failedRequire()
+	}
+	if found == nil {
 		found = r.failedProbes(t)
 	}
 	if r.monitoring.seq == t.StrategySeq() {

@@ -25,7 +25,8 @@ import (
 const (
 	// termsRetry is the delay after a call that gave no terms.
 	termsRetry = 250 * time.Millisecond
-	// maxProbes is how often in a row the probe of a module without terms may time out. The delay doubles each time.
+	// maxProbes is how often in a row the probe of a module without terms may time out without progress. The delay
+	// doubles each time.
 	maxProbes = 10
 	// termsTimeout is how long an operator's request waits for them.
 	termsTimeout = 5 * time.Second
@@ -42,6 +43,8 @@ type (
 		Previous *protocol.StrategySpec
 		// Replicated says that the type may have standbys, so the probe of a module without terms skips no host.
 		Replicated bool
+		// Urgent says that shards may be waiting for the answer, so a long probe is cut short.
+		Urgent bool
 	}
 	// TermsAnswered ends an AskTerms. Terms that cannot be had are nil.
 	TermsAnswered struct {
@@ -114,6 +117,7 @@ func (m *Machine) askTerms(r *run, t *metadata.Type) {
 	m.asks++
 	c.ID, w.call = m.asks, c
 	ask := AskTerms{Ask: c.ID, Type: t.Name(), Spec: c.Spec, Input: c.Input, Replicated: t.HasReplicas()}
+	ask.Urgent = !r.scheduler.Rules().PermitsAll()
 	if v, _ := m.state.Strategy(t.Name()); w.wantsRevert && v.HasPrevious {
 		ask.Previous = &v.Previous
 	}
@@ -134,7 +138,7 @@ func (m *Machine) termsAnswered(ev TermsAnswered) {
 		}
 		r.takeTerms(c, ev.Terms)
 		status := r.scheduler.Rules().Status()
-		timedOut := ev.Terms != nil && status == protocol.RequireUnknown
+		timedOut := ev.Terms != nil && !ev.Terms.Partial && status == protocol.RequireUnknown
 		if !timedOut || w.failed != c.Seq {
 			w.probes = 0
 		}
@@ -160,6 +164,16 @@ func (r *run) failedProbes(t *metadata.Type) []finding.Finding {
 	return []finding.Finding{{Name: finding.FailedCall, Detail: fmt.Sprintf("its goal has timed out %d times, so it "+
 		"may have a Require, and gets no automatic rollback or new default standbys: raise its budget or swap it",
 		maxProbes)}}
+}
+
+// failedRequire returns a finding while a Require traps for a node. The policy's calls work without that node.
+func (r *run) failedRequire() []finding.Finding {
+	trap := r.scheduler.Rules().Trap()
+	if trap == "" {
+		return nil
+	}
+	return []finding.Finding{{Name: finding.FailedCall, Detail: "every rule forbids a node because of a Require" +
+		trap + ": correct its labels, stop it, or fix the policy"}}
 }
 
 func (r *run) takeTerms(c *scheduler.Call, terms *scheduler.Terms) {

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"cmp"
+	"slices"
 	"testing"
 	"time"
 
@@ -78,7 +79,9 @@ func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
 		}
 	}
 	switch {
-	case s.fails && isPolicy(ask.Spec):
+	case isPolicy(ask.Spec) && (s.fails || s.traps != "" && slices.ContainsFunc(ask.Input.Candidates, func(n int) bool {
+		return ask.Input.Nodes[n].Name == s.traps
+	})):
 		ev.Failure = &StrategyFailure{Verdict: "trap"}
 	case ask.Op == pluginapi.OpAllocate:
 		ev.Homes, _ = strategy.Allocate(ask.Input, ask.Shards)
@@ -562,4 +565,47 @@ func TestAShardLeavesAForbiddenNodeForASlowOneButNotAFailingOne(t *testing.T) {
 		s := k.shards()[0]
 		assert.Equal(t, want, cmp.Or(s.Target.Node, s.Owner.Node))
 	}
+}
+
+func TestAPolicyWorksWithoutTheWorkerForWhichItTraps(t *testing.T) {
+	r := newRuledRig(t, "e1")
+	r.swap("leastshard")
+	r.run(workerLease)
+	r.add("e2")
+	for _, shard := range []sharding.ShardID{0, 1, 5} {
+		r.run(2 * workerLease)
+		require.Empty(t, r.ask(PinShard{"t", shard, "e2"}).Err)
+	}
+	r.run(workerLease)
+	r.modules.traps = "e2"
+	r.swap("eu")
+	assert.Contains(t, r.m.Obstacles("t", 0).Violation, "fails for node e2 (trap: boom)")
+	r.add("e3")
+	r.run(2 * time.Minute)
+	assert.Zero(t, r.m.Misplaced("t"))
+	assert.Equal(t, 6, r.running())
+	assert.Equal(t, "e2", r.owner(5), "no rule applies to it")
+	assert.Contains(t, []string{r.owner(0), r.owner(1), r.owner(2), r.owner(3), r.owner(4)}, "e3")
+	assert.Equal(t, "eu", r.active())
+	require.Len(t, r.m.Findings("t"), 1)
+	assert.Contains(t, r.m.Findings("t")[0].Detail, "fails for node e2 (trap: boom)")
+
+	r.named["e1"].leave()
+	r.modules.traps = ""
+	r.run(time.Minute)
+	assert.Empty(t, r.m.Findings("t"))
+}
+
+func TestShardsDoNotWaitForALongProbe(t *testing.T) {
+	r := newRuledRig(t, "e1", "us")
+	r.modules.probe = onlyWithUS
+	cmds := r.commit(r.step(Requested{ID: 1, Request: SwapStrategy{Type: "t", Spec: specOf("europe")}}))
+	for k := range 2 * maxProbes {
+		asks := of[AskTerms](cmds)
+		require.Len(t, asks, 1, k)
+		assert.Equal(t, k == 0, asks[0].Urgent)
+		cmds = r.step(TermsAnswered{Ask: asks[0].Ask, Terms: &scheduler.Terms{Partial: true}})
+		assert.True(t, r.m.runs["t"].scheduler.Rules().Knows(0, r.record(0).Owner))
+	}
+	assert.Empty(t, r.m.Findings("t"))
 }

@@ -54,15 +54,20 @@ func (h *hosts) isOutranked(n *metadata.Node) bool {
 	return len(h.preferred) > 0 && n.Rank > h.view.rankOf(h.preferred[0])
 }
 
-// narrow leaves only the most preferred candidates in the input of a call.
+// narrow leaves only the most preferred candidates in the input of a call. Before that, it removes those for which a
+// Require traps, since one would fail the whole call.
 func (v *View) narrow(c *Call) {
 	c.permitted = c.Input.Candidates
+	in := c.Input
+	if len(v.rules.terms.Failed) > 0 {
+		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return v.rules.traps(c.members[n]) })
+	}
 	if v.HasPreference() {
-		c.Input.Candidates = selector.MostPreferred(c.permitted, func(n int) int { return v.rankOf(c.members[n]) })
+		in.Candidates = selector.MostPreferred(in.Candidates, func(n int) int { return v.rankOf(c.members[n]) })
 	}
 }
 
-// narrowed reports whether prefer has hidden candidates from the strategy. Then it cannot place the standbys well.
+// narrowed reports whether narrow has hidden candidates from the strategy. Then it cannot place the standbys well.
 func (c *Call) narrowed() bool { return len(c.Input.Candidates) < len(c.permitted) }
 
 // awaitsStability reports whether an intent would copy a shard to preferred nodes that have only just changed.

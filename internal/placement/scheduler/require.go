@@ -30,6 +30,8 @@ type Terms struct {
 	Require []pluginapi.Term
 	// Failed says for which nodes the Require cannot be evaluated, and why. Every rule forbids those.
 	Failed map[int]string
+	// Partial says that Status is unknown because a probe has made progress but not ended.
+	Partial bool
 }
 
 // ruleSet has a bit for each rule, of which there are at most pluginapi.MaxTerms.
@@ -137,8 +139,8 @@ func (r *Rules) hasAny() bool {
 	return len(r.terms.Require) > 0 && r.isRead() && r.shards == r.view.NumShards()
 }
 
-// permitsAll reports whether the strategy is known to export no Require.
-func (r *Rules) permitsAll() bool {
+// PermitsAll reports whether the strategy is known to export no Require.
+func (r *Rules) PermitsAll() bool {
 	if r.isRead() {
 		return len(r.terms.Require) == 0
 	}
@@ -197,6 +199,25 @@ func (r *Rules) trapOf(who sharding.Member, end string) string {
 	return ""
 }
 
+// traps reports whether the rules cannot be evaluated for a member.
+func (r *Rules) traps(who sharding.Member) bool {
+	if len(r.terms.Failed) == 0 || !r.hasAny() {
+		return false
+	}
+	n := r.evaluated(who)
+	return n != nil && n.trap != ""
+}
+
+// Trap returns trapOf the first member that has one, or "".
+func (r *Rules) Trap() string {
+	for k := 0; len(r.terms.Failed) > 0 && k < len(r.view.Slots()); k++ {
+		if who := r.view.Node(r.view.Slots()[k]).Member; r.traps(who) {
+			return r.trapOf(who, "")
+		}
+	}
+	return ""
+}
+
 // Misplaced returns the shards whose owners the rules forbid, in ascending order.
 func (r *Rules) Misplaced() (shards []uint32) {
 	if !r.hasAny() {
@@ -227,7 +248,7 @@ func (r *Rules) of(i uint32) string {
 
 // Knows reports whether it is known if a shard is permitted on a member.
 func (r *Rules) Knows(i uint32, who sharding.Member) bool {
-	return r.permitsAll() || r.hasAny() && (r.terms.selecting(i) == 0 || r.evaluated(who) != nil)
+	return r.PermitsAll() || r.hasAny() && (r.terms.selecting(i) == 0 || r.evaluated(who) != nil)
 }
 
 const reasonUnread = "the leader has yet to read from the strategy's module whether it permits the node"
@@ -381,20 +402,24 @@ func (s *Scheduler) permittedCandidates(cause Cause, i uint32) []sharding.Member
 	return s.hosts.findCandidates(slices.DeleteFunc(s.rules.permitted(i, nodes), full))
 }
 
-// admitStranded adds to a plan the shards on forbidden nodes for which its call had no permitted candidate. They get
-// their targets from an allocation, which widen can give other candidates.
+// admitStranded adds to a plan the shards on forbidden nodes for which its call had no permitted candidate, or on nodes
+// that the policy cannot evaluate. They get their targets from an allocation, which widen can give other candidates.
 func (r *rebalancer) admitStranded(b *batch, c *Call, plan *pluginapi.Plan) {
-	rules, stranded := r.view.rules, map[ruleSet]bool{}
+	type kind struct {
+		rules ruleSet
+		traps bool
+	}
+	rules, stranded := r.view.rules, map[kind]bool{}
 	var planned metadata.ShardSet
 	for _, mv := range plan.Moves {
 		planned.Add(mv.Shard)
 	}
 	for _, i := range rules.Misplaced() {
-		set := rules.terms.selecting(i)
-		if _, known := stranded[set]; !known {
-			stranded[set] = rules.Strands(c, i) && len(r.permittedCandidates(Reallocation, i)) > 0
+		k := kind{rules.terms.selecting(i), rules.traps(r.view.ownerOf(i).Member)}
+		if _, known := stranded[k]; !known {
+			stranded[k] = (k.traps || rules.Strands(c, i)) && len(r.permittedCandidates(Reallocation, i)) > 0
 		}
-		if stranded[set] && !planned.Has(i) && !b.full() {
+		if stranded[k] && !planned.Has(i) && !b.full() {
 			r.admit(b, r.view.openIntent(Rebalance, i))
 		}
 	}

@@ -97,6 +97,8 @@ type loading struct {
 	exports         atomic.Int32 // see terms.go
 	// traps has a map for each type, from the labels of nodes to how Require fails for them. See traps.go.
 	traps sync.Map
+	// probed has a map for each type, from the labels of nodes to the number of shards that probeGoal has tried there.
+	probed sync.Map
 }
 
 const (

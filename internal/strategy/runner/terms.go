@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -92,7 +91,7 @@ func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinat
 	case exportsNoRequire:
 		return &scheduler.Terms{Status: protocol.RequireAbsent}
 	case exportsNoTerms:
-		return &scheduler.Terms{Status: s.probeGoal(strategy, in, a.Replicated)}
+		return s.probeGoal(l, strategy, a)
 	}
 	return nil
 }
@@ -135,6 +134,8 @@ const (
 	unmetRequire = "shards on nodes that Require forbids"
 	// goalShards is how many shards that goal examines.
 	goalShards = 16_384
+	// urgentProbes bounds the calls of a goal for an answer that shards wait for.
+	urgentProbes = 8
 )
 
 func breaksRequire(goal *pluginapi.Goal) bool {
@@ -148,10 +149,7 @@ func trialNodes(in *pluginapi.Snapshot, each bool) (nodes []pluginapi.Node, grou
 	nodes, groups = []pluginapi.Node{{Name: "-", State: pluginapi.StateUp, Weight: 100}}, [][]int{nil}
 	index := map[string]int{}
 	for n, node := range in.Nodes {
-		labels := node.Name
-		if !each && len(in.Nodes) >= pluginapi.MaxTerms {
-			labels = fmt.Sprintf("%q %q %q", node.Zone, node.Roles, node.Tags)
-		}
+		labels := trialLabels(in, &node, each)
 		if index[labels] == 0 {
 			index[labels], groups = len(groups), append(groups, nil)
 			nodes = append(nodes, OneNode(in.Type, 0, node).Nodes[0])
@@ -161,30 +159,53 @@ func trialNodes(in *pluginapi.Snapshot, each bool) (nodes []pluginapi.Node, grou
 	return nodes, groups
 }
 
+// trialLabels returns what the nodes that share one of trialNodes have in common.
+func trialLabels(in *pluginapi.Snapshot, node *pluginapi.Node, each bool) string {
+	if each || len(in.Nodes) < pluginapi.MaxTerms {
+		return labelsOf(node)
+	}
+	return fmt.Sprintf("%q %q %q", node.Zone, node.Roles, node.Tags)
+}
+
 // probeGoal finds the Require of a module without terms. Its goal shows one only once it is broken, so it is shown
-// replicas of all shards on each of trialNodes in turn.
-func (s *Strategist) probeGoal(
-	strategy *host.Strategy, in *pluginapi.Snapshot, replicated bool,
-) protocol.RequireStatus {
-	nodes, _ := trialNodes(in, replicated)
+// replicas of all shards on each of trialNodes in turn. Those that have shown none are not tried again.
+func (s *Strategist) probeGoal(l *loading, strategy *host.Strategy, a *coordinator.AskTerms) *scheduler.Terms {
+	in, shards := a.Input, min(len(a.Input.Owners), goalShards)
+	stored, _ := l.probed.Load(in.Type)
+	known, _ := stored.(map[string]int)
+	probed := map[string]int{} // only the present nodes
+	defer l.probed.Store(in.Type, probed)
+	nodes, _ := trialNodes(in, a.Replicated)
+	nodes = slices.DeleteFunc(nodes, func(node pluginapi.Node) bool {
+		labels := trialLabels(in, &node, a.Replicated)
+		probed[labels] = known[labels]
+		return known[labels] >= shards
+	})
+	calls := 0
 	for group := range slices.Chunk(nodes, 1+protocol.MaxStandbys) {
+		if a.Urgent && calls == urgentProbes {
+			return &scheduler.Terms{Status: protocol.RequireUnknown, Partial: true}
+		}
 		trial := pluginapi.Snapshot{Type: in.Type, Nodes: slices.Clone(group)}
 		slices.SortFunc(trial.Nodes, func(a, b pluginapi.Node) int { return strings.Compare(a.Name, b.Name) })
 		for n, column := range []*[]uint32{&trial.Owners, &trial.Standby, &trial.Standby2}[:len(group)] {
-			*column = slices.Repeat([]uint32{uint32(n)}, min(len(in.Owners), goalShards))
+			*column = slices.Repeat([]uint32{uint32(n)}, shards)
 			trial.Candidates = append(trial.Candidates, n)
 		}
 		goal, err := strategy.Goal(s.ctx, &trial)
-		_, atFault := errors.AsType[*host.CallError](err)
 		switch {
-		case errors.Is(err, host.ErrBudget), err != nil && !atFault:
-			return protocol.RequireUnknown
+		case err != nil && !isFault(err):
+			return &scheduler.Terms{Status: protocol.RequireUnknown, Partial: calls > 0}
 		case err != nil: // another call would end the same way
 		case goal == nil:
-			return protocol.RequireAbsent
+			return &scheduler.Terms{Status: protocol.RequireAbsent}
 		case breaksRequire(goal):
-			return protocol.RequirePresent
+			return &scheduler.Terms{Status: protocol.RequirePresent}
+		}
+		calls++
+		for n := range group {
+			probed[trialLabels(in, &group[n], a.Replicated)] = shards
 		}
 	}
-	return protocol.RequireNotFound
+	return &scheduler.Terms{Status: protocol.RequireNotFound}
 }

@@ -163,3 +163,66 @@ func TestAShardOnAHiddenPermittedNodeIsPlaceable(t *testing.T) {
 	in.Candidates = []int{0, 1}
 	assert.Zero(t, unplaceable(d, in))
 }
+
+// watchedGoal is a policy without terms that records the number of shards in each call of its goal.
+type watchedGoal struct {
+	goalOnly
+	shards *[]int
+}
+
+func (w watchedGoal) Goal(in *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	*w.shards = append(*w.shards, len(in.Owners))
+	return w.goalOnly.Goal(in)
+}
+
+func watchGoal(t *testing.T, shards *[]int) *host.Strategy {
+	noUS := policy.Strategy[notUS]{}
+	strategy, err := host.NewNative("old", watchedGoal{goalOnly{noUS, noUS}, shards}, nil)
+	require.NoError(t, err)
+	return strategy
+}
+
+func TestAProbeTriesEachNodeOnce(t *testing.T) {
+	s, l := New(Config{Logger: slog.New(slog.DiscardHandler)}), &loading{}
+	defer func() { require.NoError(t, s.Close()) }()
+	var calls []int
+	strategy, in := watchGoal(t, &calls), &pluginapi.Snapshot{Owners: make([]uint32, 4)}
+	join := func(zone string) {
+		name := fmt.Sprintf("%03d", len(in.Nodes))
+		in.Nodes = append(in.Nodes, pluginapi.Node{
+			Name: name, Zone: zone, Weight: 100, Tags: []pluginapi.Tag{{Key: "id", Value: name}},
+		})
+	}
+	read := func(urgent bool) scheduler.Terms {
+		calls = nil
+		return *s.readTerms(l, strategy, &coordinator.AskTerms{Input: in, Urgent: urgent})
+	}
+	for range 299 {
+		join("eu")
+	}
+	assert.Equal(t, scheduler.Terms{Partial: true}, read(true))
+	assert.Len(t, calls, 8)
+	assert.Equal(t, scheduler.Terms{Status: protocol.RequireNotFound}, read(false))
+	assert.Len(t, calls, 92)
+	join("us")
+	assert.Equal(t, protocol.RequireNotFound, read(false).Status, "the rule is for shard 5")
+	assert.Len(t, calls, 1)
+	in.Owners = make([]uint32, 8)
+	assert.Equal(t, protocol.RequirePresent, read(false).Status)
+	in.Nodes[299].Zone = "eu"
+	assert.Equal(t, protocol.RequireNotFound, read(false).Status)
+	in.Nodes[7].Zone = "us"
+	assert.Equal(t, protocol.RequirePresent, read(false).Status)
+}
+
+func TestATrialOfAGoalDoesNotGrowWithTheType(t *testing.T) {
+	var shards []int
+	d, err := DeclaredBy(t.Context(), watchGoal(t, &shards), OneNode("t", 4*goalShards, pluginapi.Node{
+		Name: "a", Zone: "us", Weight: 100,
+	}))
+	require.NoError(t, err)
+	assert.Equal(t, []int{goalShards, goalShards}, shards)
+	require.Len(t, d.Require, 1)
+	assert.True(t, d.Require[0].Selects(5))
+	assert.False(t, d.Require[0].Selects(4*goalShards-1))
+}
