@@ -440,10 +440,12 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 		return out, host.Decision{Err: err}
 	}
 	s.warnOfCapacity(a, l)
+	actual := a.Input
+	a.Input = l.maskTraps(actual)
 	d := s.decide(strategy, &a)
 	s.count(&a, d.Calls())
 	out.Homes, out.Plan = d.Homes, d.Plan
-	out.Record, out.Terms = d.InputDigest, s.termsOf(l, strategy, a.Input)
+	out.Record, out.Terms = d.InputDigest, s.termsOf(l, strategy, actual)
 	out.Failure = s.failureFor(l, strategy, a.Input, d.Err)
 	return out, d
 }

@@ -226,3 +226,20 @@ func TestATrialOfAGoalDoesNotGrowWithTheType(t *testing.T) {
 	assert.True(t, d.Require[0].Selects(5))
 	assert.False(t, d.Require[0].Selects(4*goalShards-1))
 }
+
+func TestADecisionDoesNotSeeTheLabelsThatTrap(t *testing.T) {
+	s, l := New(Config{Logger: slog.New(slog.DiscardHandler)}), &loading{}
+	defer func() { require.NoError(t, s.Close()) }()
+	strategy, err := host.NewNative("touchy", policy.Strategy[touchy]{}, nil)
+	require.NoError(t, err)
+	in := &pluginapi.Snapshot{
+		Nodes:      []pluginapi.Node{{Name: "a", Zone: "bad", Weight: 100}, {Name: "b", Zone: "eu", Weight: 100}},
+		Candidates: []int{1}, Owners: make([]uint32, 8),
+	}
+	require.Len(t, s.readTerms(l, strategy, &coordinator.AskTerms{Input: in}).Failed, 1)
+	_, err = strategy.Terms(t.Context(), l.maskTraps(in)) // as before each decision of a linked policy
+	require.NoError(t, err)
+	assert.Equal(t, "bad", in.Nodes[0].Zone)
+	in.Candidates = []int{0, 1}
+	assert.Equal(t, in, l.maskTraps(in), "a candidate keeps its labels")
+}

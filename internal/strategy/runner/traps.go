@@ -123,6 +123,24 @@ func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pl
 	return out
 }
 
+// maskTraps returns the input for a decision. A linked policy evaluates its Require even for a node that is no
+// candidate, so one that is known to trap gets the labels of a candidate. The leader moves its shards by the real ones.
+func (l *loading) maskTraps(in *pluginapi.Snapshot) *pluginapi.Snapshot {
+	stored, _ := l.traps.Load(in.Type)
+	known, _ := stored.(map[string]string)
+	if len(known) == 0 || len(in.Candidates) == 0 {
+		return in
+	}
+	out, like := *in, &in.Nodes[in.Candidates[0]]
+	out.Nodes = slices.Clone(in.Nodes)
+	for n := range out.Nodes {
+		if node := &out.Nodes[n]; known[labelsOf(node)] != "" && !in.IsCandidate(n) {
+			node.Zone, node.Roles, node.Tags, node.Weight = like.Zone, like.Roles, like.Tags, like.Weight
+		}
+	}
+	return &out
+}
+
 // failureFor is failureOf for a decision. If a policy's terms trap for one node alone, it names the first such node.
 func (s *Strategist) failureFor(
 	l *loading, strategy *host.Strategy, in *pluginapi.Snapshot, err error,
