@@ -121,7 +121,7 @@ test("with stored state, seen from a node without the log", async (t) => {
     }));
     await pretend("load", {
       nodes,
-      busiest: [{ type: "counter", shard: 0, node: "a", rate: 200 }],
+      busiest: [{ type: "counter", shard: 0, node: "a", rate: 200, meanRate: 200 }],
       largest: [],
       levels: { type: "counter", by: "rate", bounds: [1, 16, 32, 64, 128], shards: "5".padEnd(100, "01") },
     });
