@@ -44,6 +44,9 @@ func TestShippedStrategiesHaveNoFindings(t *testing.T) {
 	modules, _ := filepath.Glob(examples + "/*/*.wasm")
 	require.NotEmpty(t, modules)
 	for _, module := range modules {
+		if filepath.Base(module) == "search.wasm" { // it is a strategy only together with a policy
+			continue
+		}
 		files, _ := filepath.Glob(filepath.Dir(module) + "/scenarios/*.toml")
 		if len(files) == 0 { // a port shares those of its original
 			files, _ = filepath.Glob(examples + "/" + strings.TrimSuffix(filepath.Base(module), ".wasm") + "/*/*.toml")

@@ -125,7 +125,7 @@ func (r *restore) enter(ctx context.Context, at protocol.Restore) error {
 			return err
 		}
 		why := problem.Detail(err)
-		since[why] = cmp.Or(since[why], time.Now())
+		since[why] = cmp.Or(since[why], time.Now()) // machine clock: it only measures the wait
 		if time.Since(since[why]) > patience {
 			return conflict("see drover shard explain; add a node that the policy permits, or resume rebalancing; "+
 				"then run the same command again", "no data was restored, because %s", why)
