@@ -99,6 +99,12 @@ type Snapshot struct {
 	// election, and after a rebalance that failed for another reason than its time budget.
 	Memo []byte
 
+	// Stoppable says that a move to NoTarget stops a shard, and that it may then wait for an owner without any loss.
+	// It is never so for a shard whose state is only in memory, or only on the disks of its replicas.
+	Stoppable bool
+	// MaxShards is the most shards that the host gives one node, as by worker.max_shards, or 0 for no such limit.
+	MaxShards uint64
+
 	counted []int // shards without a node, then those of each, as Owners was decoded; nil where not known
 }
 

@@ -22,17 +22,19 @@ const (
 	Bytes   = "#bytes"   // of state
 )
 
-// Policy states where shards belong. All fields are optional. Require outranks Limit, which outranks Prefer, which
-// outranks Balance.
+// Policy states where shards belong. All fields are optional. Require, Limit, Spread, Prefer and Balance are in order
+// of rank.
 type Policy struct {
 	Name string
 	// Require binds every owner, even if a shard then has none. It has at most 14 rules. A cluster refuses it for a
 	// type with standbys: use the type's own require there.
 	Require []Rule
 	// Limit has at most 4 entries, the most important first. One that all nodes together cannot meet comes last.
-	// If shards fit nowhere, the excess is spread in proportion to the nodes' limits.
+	// If shards fit nowhere, the excess is spread in proportion to the nodes' limits. Hard limits outrank the others.
 	Limit []Limit
-	// Prefer has at most 14 rules, the most important first.
+	// Spread has at most 4 entries, the most important first.
+	Spread []Spread
+	// Prefer has at most 14 rules, less one for each entry of Spread. The most important comes first.
 	Prefer []Rule
 	// Balance has at most 4 loads. The default is Shards.
 	Balance []Load
@@ -60,6 +62,32 @@ type Limit struct {
 	Shards func(shard uint32) bool // those that count; the default is all
 	Most   func(n *pluginapi.Node) uint64
 	Name   string // as in Rule
+	// Hard makes a shard wait without an owner, rather than take a node over the limit.
+	Hard bool
+}
+
+// Spread divides each group of shards over some failure domains, such as zones, racks or nodes. A domain gets at most
+// its even part of a group, rounded up.
+type Spread struct {
+	Group  func(shard uint32) uint32      // any number; by default, all shards are one group
+	By     func(n *pluginapi.Node) string // the domain; by default, the node's name
+	Shards func(shard uint32) bool        // those that count; the default is all
+	Name   string                         // as in Rule
+}
+
+// Zone returns the zone of a node, for Spread.By.
+func Zone(n *pluginapi.Node) string { return n.Zone }
+
+// domain returns the 64-bit FNV-1a hash of a node's domain.
+func (s Spread) domain(n *pluginapi.Node) uint64 {
+	name, hash := n.Name, uint64(14695981039346656037)
+	if s.By != nil {
+		name = s.By(n)
+	}
+	for i := range len(name) {
+		hash = (hash ^ uint64(name[i])) * 1099511628211
+	}
+	return hash
 }
 
 // Rule names the nodes for some shards.
@@ -94,14 +122,17 @@ func (p *Policy) validate() error {
 	switch {
 	case max(len(p.Balance), len(p.Limit), len(p.Share)) > maxLoads || max(len(p.Require), len(p.Prefer)) > maxRules:
 		return errors.New("policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind")
+	case len(p.Spread) > maxLoads || len(p.Spread)+len(p.Prefer) > maxRules:
+		return errors.New("policy: want at most 4 spreads, and at most 14 spreads and preferences together")
 	case incomplete:
 		return errors.New("policy: a load needs a name, a limit a name and a maximum, and a rule or share its nodes")
 	case slices.ContainsFunc(p.Balance, func(l Load) bool { return isMisspelt(l.Of) }) ||
 		slices.ContainsFunc(p.Limit, func(l Limit) bool { return isMisspelt(l.Of) }):
 		return errors.New("policy: want the constant for shards, traffic or bytes, or a metric's name without #")
 	case slices.ContainsFunc(rules, func(r Rule) bool { return len(r.Name) > maxName }) ||
+		slices.ContainsFunc(p.Spread, func(s Spread) bool { return len(s.Name) > maxName }) ||
 		slices.ContainsFunc(p.Limit, func(l Limit) bool { return len(l.Name) > maxName }):
-		return errors.New("policy: want at most 64 bytes in the name of a rule or limit")
+		return errors.New("policy: want at most 64 bytes in the name of a rule, limit or spread")
 	case percent > 100:
 		return errors.New("policy: the shares add up to more than 100 percent")
 	case p.Tolerance > maxTolerance:

@@ -15,7 +15,7 @@ type node = pluginapi.Node
 func Names() []string {
 	return []string{
 		"even", "rooms", "two", "lease", "slicer", "spot", "canary", "apart", "gpu", "both", "four", "metric", "tiers",
-		"tagged", "video", "retire",
+		"tagged", "video", "retire", "hard", "spread",
 	}
 }
 
@@ -74,6 +74,19 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 		p.Balance = []policy.Load{{Of: "cpu_us", Capacity: gpus}, {Of: "heap_kb"}}
 	case "retire": // the price depends on both nodes
 		p.Prefer, p.Price, p.Budget = []policy.Rule{{Nodes: lacks("spot")}}, across, 10
+	case "hard": // tick time; shards wait rather than overfill a node
+		p.Balance = []policy.Load{{Of: "tick_us"}}
+		p.Limit = []policy.Limit{
+			{Name: "seats", Of: "players", Most: func(n *node) uint64 { return 120 * n.Weight }, Hard: true},
+		}
+	case "spread": // each three shards in different zones, and every eighth shard on a node of its own
+		p.Spread = []policy.Spread{
+			{Name: "zones", Group: func(s uint32) uint32 { return s / 3 }, By: policy.Zone},
+			{Shards: func(s uint32) bool { return s%8 == 0 }},
+		}
+	case "crowded": // the most fuel for exchanges
+		p.Balance = []policy.Load{{Of: policy.Traffic}, {Of: policy.Bytes}, {Of: "cpu_us"}, {Of: "heap_kb"}}
+		p.Limit = []policy.Limit{{Of: "players", Most: func(n *node) uint64 { return 120 * n.Weight }}}
 	case "misspelt": // it is refused
 		p.Balance = []policy.Load{{Of: "#requests"}}
 	case "tiers": // rules for all shards, and limits in other units
