@@ -15,7 +15,7 @@ const detailed = 16_384
 
 func (t *state) goal() pluginapi.Goal {
 	g := pluginapi.Goal{Measure: pluginapi.MeasureNone} // for hosts that know no loads
-	selective := t.special != nil                       // some terms apply to only some shards
+	selective := t.special != nil || len(t.spreads) > 0 // some terms apply to only some shards
 	for _, l := range t.Limit {
 		selective = selective || l.Shards != nil
 		if isNamed(l.Of) {
@@ -36,10 +36,12 @@ func (t *state) goal() pluginapi.Goal {
 	if ruled || slices.ContainsFunc(t.fails, func(rules uint32) bool { return rules != 0 }) {
 		g.Groups = t.groups()
 		t.addViolations(&g)
-		g.Unplaceable = t.unplaceable()
+		g.Unplaceable = t.addWaiting(&g, t.unplaceable())
 	}
 	t.addForbidden(&g)
 	t.addExceeded(&g)
+	t.addCrowded(&g)
+	t.addUneven(&g)
 	return g
 }
 
@@ -66,10 +68,10 @@ func (t *state) groups() []uint64 {
 		groups[n] = uint64(t.fails[n]&t.common) | uint64(t.lacks[n])<<32
 	}
 	for r := range t.limits {
-		if t.Limit[r].Shards != nil {
+		c := &t.limits[r]
+		if c.only != nil {
 			continue
 		}
-		c := &t.limits[r]
 		largest := c.mean
 		for shard := range c.values {
 			largest = max(largest, c.of(uint32(shard)))
@@ -92,8 +94,8 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 			continue
 		}
 		breach := t.breach(shard, int(n))
-		if t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) || breach == required { // no move is for balance
-			g.Fixed = append(g.Fixed, shard)
+		if t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) || t.isSpread(shard) || breach == required {
+			g.Fixed = append(g.Fixed, shard) // no move is for balance
 		}
 		waits := t.unknown[n] && breach != required
 		if breach == 0 || waits || steps <= 0 || len(g.Violations) == pluginapi.MaxViolations {
@@ -109,7 +111,7 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 
 // canMend reports whether some node would lessen a shard's breach, and returns the rules that it would break there.
 func (t *state) canMend(shard, breach uint32) (kept uint32, mends bool) {
-	if breach == required {
+	if breach == required && t.hard == 0 {
 		return 0, t.isPlaceable(t.rulesOf(shard))
 	}
 	worst, peers, below := t.ceiling(breach, int(t.at[shard]))
@@ -123,7 +125,8 @@ func (t *state) canMend(shard, breach uint32) (kept uint32, mends bool) {
 			}
 		}
 		then := withLimits(t.brokenRules(shard, n), over)
-		if !t.unknown[n] && lower && over&peers == 0 && (then < breach || then == breach && worst != 0) {
+		if (!t.unknown[n] || breach == required) && lower && over&(peers|t.hard) == 0 &&
+			(then < breach || then == breach && worst != 0) {
 			return t.brokenRules(shard, n), true
 		}
 	}
@@ -143,6 +146,32 @@ func (t *state) unplaceable() (shards []uint32) {
 		if listed && !t.isPlaceable(t.rulesOf(shard)) {
 			shards = append(shards, shard)
 		}
+	}
+	return shards
+}
+
+// addWaiting adds the shards that wait for room under a hard limit to the unplaceable ones, and counts them. Once the
+// steps are used up, it assumes that the others without an owner wait too.
+func (t *state) addWaiting(g *pluginapi.Goal, shards []uint32) []uint32 {
+	if !slices.ContainsFunc(t.Limit, func(l Limit) bool { return l.Hard }) {
+		return shards
+	}
+	steps, before := baseSteps, len(shards)
+	for i, n := range t.at {
+		shard := uint32(i)
+		if n != none && t.loads[0].share[n] > 0 || len(t.Require) > 0 && !t.isPlaceable(t.rulesOf(shard)) {
+			continue
+		}
+		hasRoom := func(n int) bool {
+			steps--
+			return t.rulesOf(shard)&t.fails[n] < required && t.exceeds(shard, n)&t.hard == 0
+		}
+		if steps <= 0 || !slices.ContainsFunc(t.s.Candidates, hasRoom) {
+			shards = append(shards, shard)
+		}
+	}
+	if len(shards) > before {
+		g.Unmet = append(g.Unmet, "shards that fit no node under a hard limit: "+strconv.Itoa(len(shards)-before))
 	}
 	return shards
 }
@@ -184,15 +213,76 @@ func (t *state) addForbidden(g *pluginapi.Goal) {
 
 // addExceeded counts the candidates over each limit that has figures.
 func (t *state) addExceeded(g *pluginapi.Goal) {
-	for r, l := range t.Limit {
-		over := 0
+	for r := range t.limits {
+		c, over := &t.limits[r], 0
 		for _, n := range t.s.Candidates {
-			if c := &t.limits[r]; !c.guessed && c.used[n] > c.most[n] {
+			if !c.guessed && c.used[n] > c.most[n] {
 				over++
 			}
 		}
 		if over > 0 {
-			g.Unmet = append(g.Unmet, "nodes over the limit of "+strings.TrimPrefix(l.Of, "#")+": "+strconv.Itoa(over))
+			g.Unmet = append(g.Unmet, "nodes over the limit of "+c.title()+": "+strconv.Itoa(over))
 		}
 	}
+}
+
+func (c *column) title() string { return strings.TrimPrefix(c.name, "#") }
+
+// addCrowded counts the groups of which some domain has more than its part.
+func (t *state) addCrowded(g *pluginapi.Goal) {
+	for k := range t.spreads {
+		if groups := t.spreads[k].unevenGroups; groups > 0 {
+			label := pluginapi.TermSpread.Label(t.Spread[k].Name, k)
+			g.Unmet = append(g.Unmet, "groups that are uneven under "+label+": "+strconv.Itoa(groups))
+		}
+	}
+}
+
+// unevenLevel is the multiple of its share from which a node is far from even, as for the finding overloaded-node.
+const unevenLevel = 1.3
+
+// addUneven counts the nodes that are far above their share while another of their tier is full. The groups hide them,
+// because a full node is by itself. A node does not count if one shard alone explains its load. This is no violation,
+// because there may be no repair.
+func (t *state) addUneven(g *pluginapi.Goal) {
+	full := make([]bool, len(t.tiers))
+	for n, group := range g.Groups {
+		if group&uint64(closed) != 0 {
+			full[t.tier[n]] = true
+		}
+	}
+	if !slices.Contains(full, true) {
+		return
+	}
+	means := t.meanLevels()
+	for r := range t.loads {
+		c, count, most := &t.loads[r], 0, 0.0
+		if !c.measured {
+			continue
+		}
+		largest := largestByNode(c.values, t.at, len(t.fails))
+		for _, n := range t.s.Candidates {
+			level, mean, alone := t.level(c, n), means[t.tier[n]][r], float64(largest[n])/c.whole/c.share[n]
+			if full[t.tier[n]] && t.lacks[n] == 0 && !t.unknown[n] && level > unevenLevel*max(mean, alone) {
+				count, most = count+1, max(most, level/mean)
+			}
+		}
+		if count > 0 {
+			g.Unmet = append(g.Unmet, "nodes far above their share of "+c.title()+" while others are at a limit: "+
+				strconv.Itoa(count)+", with up to "+strconv.Itoa(int(100*most))+" %")
+		}
+	}
+}
+
+// largestByNode returns the largest known value on each node.
+//
+//go:noinline
+func largestByNode(values, at []uint32, nodes int) []uint32 {
+	largest := make([]uint32, nodes)
+	for shard, n := range at[:len(values)] {
+		if v := values[shard]; uint(n) < uint(len(largest)) && v > largest[n] && v != pluginapi.UnknownLoad {
+			largest[n] = v
+		}
+	}
+	return largest
 }

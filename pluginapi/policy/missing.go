@@ -3,8 +3,6 @@ package policy
 import (
 	"math"
 	"slices"
-	"strconv"
-	"strings"
 )
 
 // A figure may be missing for a moment, as after an election or a failed poll, or for good. One input does not show
@@ -14,29 +12,32 @@ import (
 // The waits, in milliseconds. Figures that were known are more likely to come than those that never were.
 const firstWait, lostWait = 20_000, 120_000
 
-// awaitFigures sets the memo. Once the wait is over, no node counts as unknown, so the estimates decide.
+// awaitFigures updates the memo. Once the wait is over, no node counts as unknown, so the estimates decide.
 func (t *state) awaitFigures() {
-	const mark = " lost"
-	memo, lost := strings.CutSuffix(string(t.s.Memo), mark)
-	first, second, _ := strings.Cut(memo, " ")
-	known, _ := strconv.ParseUint(first, 10, 64) // both are 0 without a memo
-	until, _ := strconv.ParseUint(second, 10, 64)
+	m := &t.memo
 	switch {
 	case !slices.Contains(t.unknown, true):
-		until, lost = 0, false
-	case t.known < known && !lost:
-		until, lost = t.s.Now+lostWait, true
-	case until == 0:
-		until = t.s.Now + firstWait
-	case t.s.Now >= until:
+		m.waitUntil, m.lost = 0, false
+	case t.known < m.known && !m.lost:
+		m.waitUntil, m.lost = t.s.Now+lostWait, true
+	case m.waitUntil == 0:
+		m.waitUntil = t.s.Now + firstWait
+	case t.s.Now >= m.waitUntil:
 		clear(t.unknown)
-		lost = false
+		m.lost = false
 	}
-	if t.known > 0 || until > 0 {
-		t.memo = []byte(strconv.FormatUint(t.known, 10) + " " + strconv.FormatUint(until, 10))
-	}
-	if lost {
-		t.memo = append(t.memo, mark...)
+	m.known = t.known
+}
+
+// closeUnreported keeps an allocation off the nodes whose use of a hard limit is unknown, as after an election.
+func (t *state) closeUnreported() {
+	for r := range t.limits {
+		c := &t.limits[r]
+		for n := 0; c.hard && n < len(t.fails); n++ {
+			if t.unknown[n] && c.unreported[n] {
+				t.fails[n] |= closed
+			}
+		}
 	}
 }
 

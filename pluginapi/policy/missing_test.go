@@ -20,7 +20,7 @@ func pass(p Policy, s *pluginapi.Snapshot, millis uint64) []int {
 		for _, m := range search.rebalance(pluginapi.NoMoveLimits) {
 			s.Owners[m.Shard] = uint32(m.Target)
 		}
-		s.Memo = search.memo
+		s.Memo = search.memo.encode(s)
 	}
 	return s.Placement().Counts
 }
@@ -67,7 +67,7 @@ func TestFurtherLossesDoNotExtendTheWait(t *testing.T) {
 }
 
 func TestAPolicyWithoutMetricsHasNoMemo(t *testing.T) {
-	assert.Nil(t, newSearch(&Policy{}, even(2, 4)).memo)
+	assert.Nil(t, newSearch(&Policy{}, even(2, 4)).plan(pluginapi.NoMoveLimits).Memo)
 }
 
 func TestALimitWithoutFiguresDividesTheShardsByCapacity(t *testing.T) {

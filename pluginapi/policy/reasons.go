@@ -1,7 +1,9 @@
 package policy
 
 import (
+	"cmp"
 	"math/bits"
+	"strings"
 
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -14,10 +16,13 @@ func (t *state) explain(shard, breach, kept uint32) string {
 		return "its node breaks " + pluginapi.TermRequire.Label(t.Require[i].Name, i)
 	case breach >= overLimit:
 		worst, _, _ := t.ceiling(breach, int(t.at[shard]))
-		i := maxLoads - 1 - bits.TrailingZeros32(worst)%maxLoads
-		return "its node is over " + pluginapi.TermLimit.Label(t.Limit[i].Name, i)
+		return "its node is over " + t.limits[maxLoads-1-bits.TrailingZeros32(worst)%maxLoads].label
 	case mended > noShare:
 		i := bits.LeadingZeros32(mended) - bits.LeadingZeros32(overLimit) - 1
+		if i < len(t.Spread) {
+			return "its group is uneven under " + pluginapi.TermSpread.Label(t.Spread[i].Name, i)
+		}
+		i -= len(t.Spread)
 		return "another node meets " + pluginapi.TermPrefer.Label(t.Prefer[i].Name, i)
 	case breach > 0:
 		return "its node has no share"
@@ -41,10 +46,24 @@ func (t *state) explainWait(rules uint32) string {
 	return ""
 }
 
-// explainWaits gives a reason to each shard that Require leaves without an owner. order has indexes of shards, and
-// those with the same rules are neighbours in it.
+// explainNoRoom names the hard limits for which a shard waits, or returns "".
+func (t *state) explainNoRoom() string {
+	var labels []string
+	for r := range t.limits {
+		if t.limits[r].hard {
+			labels = append(labels, t.limits[r].label)
+		}
+	}
+	if labels == nil || len(t.s.Candidates) == 0 {
+		return ""
+	}
+	return "no permitted node is known to have room under " + strings.Join(labels, " and ")
+}
+
+// explainWaits gives a reason to each shard that Require or a hard limit leaves without an owner. order has indexes of
+// shards, and those with the same rules are neighbours in it.
 func (t *state) explainWaits(homes *pluginapi.Homes, shards []uint32, order []int) {
-	rules, reason := uint32(0), ""
+	rules, reason, noRoom := uint32(0), "", t.explainNoRoom()
 	for _, i := range order {
 		if homes.Nodes[i] != pluginapi.NoTarget {
 			continue
@@ -52,12 +71,15 @@ func (t *state) explainWaits(homes *pluginapi.Homes, shards []uint32, order []in
 		if own := t.rulesOf(shards[i]) &^ (required - 1); own != rules {
 			rules, reason = own, t.explainWait(own)
 		}
-		if reason == "" {
-			continue
+		if reason != "" || noRoom != "" {
+			setReason(homes, i, cmp.Or(reason, noRoom))
 		}
-		if homes.Reasons == nil {
-			homes.Reasons = make([]string, len(shards))
-		}
-		homes.Reasons[i] = reason
 	}
+}
+
+func setReason(homes *pluginapi.Homes, i int, reason string) {
+	if homes.Reasons == nil {
+		homes.Reasons = make([]string, len(homes.Nodes))
+	}
+	homes.Reasons[i] = reason
 }

@@ -25,48 +25,6 @@ const mostGivers = 16
 // mostPrice keeps the sum of a plan's prices from overflowing.
 const mostPrice = 1 << 50
 
-// allocate places the shards with the most important terms first, and then the largest.
-func (t *search) allocate(shards []uint32) pluginapi.Homes {
-	homes := pluginapi.Homes{Nodes: make([]int, len(shards))}
-	t.Tolerance = 0 // a shard without an owner may fill a node to its limit
-	t.allocating = true
-	t.build(slices.Clone(t.s.Candidates))
-	order, need := make([]int, 0, len(shards)), make([]cost, len(shards))
-	for i, shard := range shards {
-		node, kept := t.p.Kept(shard)
-		homes.Nodes[i] = node
-		if !kept {
-			order, need[i] = append(order, i), cost{breach: t.rulesOf(shard), load: t.selectShard(shard)}
-			if t.hasOwnLimit(shard) {
-				need[i].breach |= overLimit
-			}
-		} else if node != pluginapi.NoTarget {
-			t.add(shard, node, 1)
-		}
-	}
-	slices.SortFunc(order, func(a, b int) int {
-		switch {
-		case need[b].less(need[a]):
-			return -1
-		case need[a].less(need[b]):
-			return 1
-		}
-		return a - b
-	})
-	for k, i := range order {
-		reserved := t.steps - t.steps/(len(order)-k) // for the later shards
-		t.steps -= reserved
-		t.selectShard(shards[i])
-		homes.Nodes[i] = t.find(cost{breach: required})
-		if t.best != pluginapi.NoTarget {
-			t.add(shards[i], t.best, 1)
-		}
-		t.steps += reserved
-	}
-	t.explainWaits(&homes, shards, order)
-	return homes
-}
-
 // rebalance takes shards from the node with the worst breach, or else from the fullest.
 //
 // Nodes without a useful move must leave steps for the others. Together they may waste half of the base steps, and each
@@ -78,6 +36,7 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 		}
 	}
 	t.listMovable()
+	t.exhausted, t.everBroken = slices.Repeat([]uint32{none}, len(t.first)), slices.Clone(t.broken)
 	t.build(slices.Clone(t.s.Candidates))
 	spare, share := baseSteps/2, baseSteps/4/max(len(t.fails), 1)+stepsPerNode
 	most, spent := t.s.MoveLimit(t.p.Homed, limits), uint64(0)
@@ -86,12 +45,23 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 		from, reserved := t.tree[1].node, t.steps-spare-share
 		t.putLargestFirst(from)
 		floor := t.sizeFloor(from)
+		t.mending = 0
+		if t.tree[1].priority.breach < overLimit {
+			t.mending = t.broken[from] &^ t.common
+		}
 		c := t.choose(from, reserved, floor, choice{})
+		if c.link == nil && t.mending != 0 { // for balance, it waits for its turn
+			t.broken[from] &= t.common
+			t.update(from)
+			spare = min(spare, t.steps-reserved)
+			continue
+		}
 		if c.link == nil && floor > 0 && !t.skipped {
 			c = t.choose(from, reserved, 0, choice{})
 		}
 		if c.link == nil {
-			t.first[from] = none
+			moves = t.stopExcess(from, moves, most)
+			t.exhausted[from], t.first[from] = t.first[from], none
 			t.update(from)
 			spare = t.steps - reserved
 			continue
@@ -119,6 +89,48 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 		t.add(shard, c.to, 1)
 	}
 	return moves
+}
+
+// stopExcess adds moves to no node until a node is within its hard limits, once none of its shards fits elsewhere.
+// It begins only beyond the tolerance. An allocation fills a node to the limit, so noise would keep stopping shards.
+func (t *search) stopExcess(n int, moves []pluginapi.Move, most int) []pluginapi.Move {
+	for r := 0; t.s.Stoppable && !t.unknown[n] && r < len(t.limits); r++ {
+		c := &t.limits[r]
+		if c.bit&t.hard == 0 || c.ofHost || c.fill(n) <= 1+t.margin(c.measured) || t.isStopping(n) {
+			continue
+		}
+		for len(moves) < most && c.used[n] > c.most[n] && t.steps > 0 {
+			link := t.smallestRelief(c, n)
+			if link == nil {
+				break
+			}
+			shard, reason := *link, "its node is over "+c.label+", and no other has room"
+			*link, t.fails[n] = t.next[shard], t.fails[n]|closed
+			moves = append(moves, pluginapi.Move{Shard: shard, Target: pluginapi.NoTarget, Reason: reason})
+			t.add(shard, n, -1)
+		}
+	}
+	return moves
+}
+
+// isStopping reports whether a shard is leaving a node for no other. It counts there until it has stopped.
+func (t *search) isStopping(n int) bool {
+	t.steps -= len(t.s.Busy) / sizesPerStep
+	return slices.ContainsFunc(t.s.Busy, func(b pluginapi.Busy) bool {
+		return b.Target == pluginapi.NoTarget && t.at[b.Shard] == uint32(n)
+	})
+}
+
+// smallestRelief returns the link to the smallest shard without which a node is within a limit, or else to its largest.
+func (t *search) smallestRelief(c *column, n int) (best *uint32) {
+	excess, size, seen := c.used[n]-c.most[n], int64(0), 0
+	for link := &t.first[n]; *link != none && seen < mostShards; link, seen = &t.next[*link], seen+1 {
+		if amount := c.of(*link); size < excess && amount > size || amount >= excess && amount < size {
+			best, size = link, amount
+		}
+	}
+	t.steps -= 1 + seen/sizesPerStep
+	return best
 }
 
 // shouldWait reports whether a shard would take its target past its share, and has a better one among the nodes that
@@ -172,112 +184,6 @@ func (t *search) compareSources(best choice, from, left int) choice {
 	t.first[from] = first
 	t.update(from)
 	return best
-}
-
-// listMovable links the movable shards of each node. The seed says where to begin, so that each gets its turn.
-// A node with an unknown figure gives only those that break Require.
-func (t *search) listMovable() {
-	at, first, broken, fails := t.at, t.first, t.broken, t.fails
-	count, next := uint32(len(at)), make([]uint32, len(at))
-	shard := uint32(t.s.Seed % uint64(max(count, 1)))
-	urgent := t.misplaced(shard)
-	for _, shard := range urgent {
-		next[shard] = none // so that the next loop skips it
-	}
-	for range min(len(at), mostShards*len(first)) {
-		if shard == 0 {
-			shard = count
-		}
-		shard--
-		if n := at[shard]; n != none && t.p.Movable(shard) {
-			if fails[n] != 0 {
-				breach := t.rulesOf(shard) & fails[n]
-				if next[shard] == none || breach < required && t.unknown[n] {
-					continue
-				}
-				broken[n] |= breach
-			}
-			next[shard], first[n] = first[n], shard
-		}
-	}
-	t.next = next
-	t.listOverlooked(shard, len(at)-mostShards*len(first))
-	for _, shard := range urgent {
-		t.link(shard, at[shard])
-	}
-}
-
-func (t *search) link(shard, n uint32) {
-	t.next[shard], t.first[n], t.broken[n] = t.first[n], shard, t.broken[n]|t.rulesOf(shard)&t.fails[n]
-}
-
-// listOverlooked searches the shards that listMovable has left out for what the lists lack. A call without a move would
-// otherwise look like the end of the work.
-func (t *search) listOverlooked(shard uint32, left int) {
-	if left <= 0 {
-		return
-	}
-	at, wanted, added, all := t.at, make([]uint32, len(t.first)), make([]int, len(t.first)), uint32(0)
-	for _, n := range t.s.Candidates {
-		wanted[n] = t.overlooked(n)
-		all |= wanted[n]
-	}
-	for ; all != 0 && left > 0; left-- {
-		if shard == 0 {
-			shard = uint32(len(at))
-		}
-		shard--
-		n := at[shard]
-		if n == none || wanted[n] == 0 {
-			continue
-		}
-		fits := t.rulesOf(shard)&wanted[n] != 0 || wanted[n] >= overLimit && t.hasOwnLimit(shard)
-		if fits && added[n] < mostShards/2 && t.next[shard] != none && t.p.Movable(shard) {
-			t.link(shard, n)
-			added[n]++
-			if added[n] == mostShards/4 { // the remaining places are for shards with a breach
-				wanted[n] &^= noShare
-			}
-		}
-	}
-}
-
-// overlooked returns the preferences that only unlisted shards of a node can break, and overLimit if it is over a limit
-// that selects shards. If its list is empty, it adds noShare, which is among the rules of every shard.
-func (t *search) overlooked(n int) uint32 {
-	if t.p.Counts[n] == 0 || t.unknown[n] && t.fails[n]&t.common < required {
-		return 0
-	}
-	rules := t.fails[n] &^ (t.broken[n] | t.common) & (overLimit - 1)
-	if t.first[n] == none {
-		rules |= noShare
-	}
-	for r := range t.limits {
-		if c := &t.limits[r]; c.only != nil && c.used[n] > c.most[n] {
-			rules |= overLimit
-		}
-	}
-	return rules
-}
-
-// misplaced returns some shards that break a requirement of their own, and could meet it. They go first in their lists,
-// because a call tries only a part of a large node's shards.
-func (t *search) misplaced(shard uint32) (shards []uint32) {
-	if len(t.Require) == 0 {
-		return nil
-	}
-	at, special, fails := t.at, t.special, t.fails
-	for left := len(special); left > 0 && len(shards) < mostShards; left-- {
-		if shard == 0 {
-			shard = uint32(len(special))
-		}
-		shard--
-		rules, n := special[shard], at[shard]
-		if n != none && rules&fails[n] >= required && t.isPlaceable(rules|t.common) && t.p.Movable(shard) {
-			shards = append(shards, shard)
-		}
-	}
-	return shards
 }
 
 // putLargestFirst reorders the list of a node whose worst breach is a measured limit. If choose missed the largest
@@ -350,7 +256,7 @@ func (t *search) choose(from, reserved int, floor int64, best choice) choice {
 	rival := best.link != nil
 	if rival {
 		enough = rivalShards
-	} else if t.measured || t.Price != nil || t.special != nil || len(t.limits) > 0 {
+	} else if t.measured || t.Price != nil || t.special != nil || len(t.limits)+len(t.spreads) > 0 {
 		enough = enoughShards // the shards differ
 	}
 	for link, seen := &t.first[from], 0; *link != none && t.steps > 0; link, seen = &t.next[*link], seen+1 {
@@ -360,6 +266,11 @@ func (t *search) choose(from, reserved int, floor int64, best choice) choice {
 		}
 		if floor > 0 && t.loads[0].of(*link) < floor {
 			enough++
+			continue
+		}
+		if t.mending != 0 && t.brokenRules(*link, from)&t.mending == 0 {
+			enough++
+			t.steps -= 1 - min(seen%sizesPerStep, 1)
 			continue
 		}
 		size, now := t.selectShard(*link), cost{breach: t.breach(*link, from)}
@@ -375,7 +286,7 @@ func (t *search) choose(from, reserved int, floor int64, best choice) choice {
 		t.worst, t.peers, t.below = t.ceiling(now.breach, from)
 		if t.worst != 0 {
 			bound = cost{breach: now.breach + 1} // the same breach will do, below the ceiling
-		} else if now.breach >= required || tiny {
+		} else if now.breach >= required || tiny || t.mending != 0 {
 			bound.load = 0 // only a lesser breach will do
 		} else if t.Price == nil && best.gain.breach == 0 { // it has to beat the best move so far
 			needed := best.gain.load
@@ -424,7 +335,7 @@ func (t *search) compareTargets(best *choice, link *uint32, size, share float64,
 			continue // a cheaper node must stay within its share
 		}
 		if t.Price != nil {
-			price = min(max(t.Price(t.s, *link, n), 1), mostPrice)
+			price = min(max(t.Price(t.actual, *link, n), 1), mostPrice)
 		}
 		if price > t.affordable {
 			t.skipped = true

@@ -23,7 +23,7 @@ const (
 )
 
 // A breach is a set of broken terms. A higher bit matters more, so breaches compare as numbers.
-// The rules of Prefer have the bits between noShare and overLimit, and those of Require the bits from required up.
+// Spread and Prefer have the bits between noShare and overLimit, and the rules of Require the bits from required up.
 // With overLimit, the bits below it are those of the broken limits instead.
 const (
 	noShare    uint32 = 1 // the node has no capacity for the shard, or Share leaves it 0 percent
@@ -37,11 +37,13 @@ const none = pluginapi.NoOwner
 
 // column is one load of all shards.
 type column struct {
+	name        string   // as in Load.Of
 	values      []uint32 // nil if each shard has the mean
 	mean, total int64
 	measured    bool    // so it is noisy
 	guessed     bool    // no figure is known
 	used        []int64 // by node
+	unreported  []bool  // by node, whether it has shards but no figure for any of them
 
 	// For a balanced load.
 	share      []float64 // by node; 0 unless it is a candidate
@@ -52,6 +54,10 @@ type column struct {
 
 	// For a limit.
 	most     []int64           // by node
+	leaving  []int64           // by node, what it still holds although used counts it at the target of a move
+	label    string            // for reasons
+	hard     bool              // as stated; see state.hard
+	ofHost   bool              // it is Snapshot.MaxShards
 	only     func(uint32) bool // the shards that count; nil for all
 	bit      uint32            // in a breach
 	marginal bool              // noise decides whether all nodes together can meet it
@@ -68,18 +74,20 @@ func (c *column) of(shard uint32) int64 {
 // state is a snapshot in the terms of a policy. It is all that the search and the goal have in common.
 type state struct {
 	*Policy
-	s             *pluginapi.Snapshot
+	actual, s     *pluginapi.Snapshot // in s, each shard with a reservation is on its way
 	p             *pluginapi.Placement
 	asked         []uint32 // the shards of an allocation
 	at            []uint32 // each shard's owner, or the target of its handoff
 	loads, limits []column
+	spreads       []spread
+	hard          uint32   // the bits of the hard limits that have figures
 	measured      bool     // one of the loads is
 	fails         []uint32 // by node, the rules that it does not match
 	lacks         []uint32 // by node, a bit for each load without a share there, unless that is all of them
 	lacked        uint32   // those bits of all nodes
 	unknown       []bool   // by node, whether the policy waits for a figure of its shards
 	known         uint64   // how many figures of metrics the shards have
-	memo          []byte   // for the next rebalance
+	memo          memo
 	common        uint32   // the rules for all shards
 	special       []uint32 // by shard, its other rules; nil if there are none
 	kinds         []uint32 // the distinct sets of requirements that candidates fail
@@ -88,7 +96,10 @@ type state struct {
 }
 
 func newState(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *state {
-	t := &state{Policy: p, s: s, p: s.Placement(), asked: asked, at: slices.Clone(s.Owners), common: noShare}
+	t := &state{Policy: p, actual: s, memo: readMemo(s), asked: asked, at: slices.Clone(s.Owners), common: noShare}
+	t.memo.dropFinished(s)
+	s = t.memo.withReservations(s)
+	t.s, t.p = s, s.Placement()
 	t.fails, t.unknown = make([]uint32, len(s.Nodes)), make([]bool, len(s.Nodes))
 	p.Tolerance = cmp.Or(p.Tolerance, defaultTolerance)
 	if len(p.Balance) == 0 {
@@ -103,7 +114,7 @@ func newState(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *state {
 		t.readRule(r, required<<i)
 	}
 	for i, r := range p.Prefer {
-		t.readRule(r, overLimit>>(i+1))
+		t.readRule(r, overLimit>>(len(p.Spread)+i+1))
 	}
 	t.tier, t.lacks = make([]int, len(s.Nodes)), make([]uint32, len(s.Nodes))
 	for _, n := range s.Candidates {
@@ -112,14 +123,15 @@ func newState(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *state {
 			intern(&t.kinds, t.fails[n]&^(required-1))
 		}
 	}
-	for i, l := range p.Limit {
-		t.addLimit(t.readLimit(l, 1<<(maxLoads-1-i)))
-	}
+	t.readLimits()
 	for _, l := range p.Balance {
 		c := t.readLoad(l)
 		t.loads, t.measured = append(t.loads, c), t.measured || c.measured
 	}
 	t.combineLoads()
+	for i, d := range p.Spread {
+		t.spreads = append(t.spreads, t.readSpread(d, overLimit>>(i+1)))
+	}
 	t.awaitFigures()
 	return t
 }
@@ -185,7 +197,7 @@ func sumByNode(values, at []uint32, used, missing []int64) {
 // readColumn sums a load by node, for only some shards if that is not nil. An unknown figure counts as the mean.
 // If the input lacks the load, each shard counts as 0, or with guess as 1.
 func (t *state) readColumn(of string, only func(uint32) bool, guess bool) column {
-	c := column{values: t.readValues(of), only: only, guessed: guess}
+	c := column{name: of, values: t.readValues(of), only: only, guessed: guess}
 	if of == Shards || guess {
 		c.mean = 1
 	}
@@ -220,11 +232,13 @@ func (t *state) readColumn(of string, only func(uint32) bool, guess bool) column
 		c.mean, c.guessed = 1, true // unknown is not 0
 	}
 	c.total += c.mean * (int64(len(t.at)) - known)
+	c.unreported = make([]bool, nodes)
 	for n := range nodes {
 		t.unknown[n] = t.unknown[n] || missing[n] > 0
 		if values == nil {
 			missing[n] = int64(t.p.Counts[n])
 		}
+		c.unreported[n] = of != Shards && (guess || used[n] == 0 && missing[n] > 0) && t.p.Counts[n] > 0
 		used[n] += c.mean * missing[n]
 	}
 	return c
@@ -299,12 +313,51 @@ func (t *state) loadsOf(shard uint32) (loads uint32) {
 // noShareIf returns noShare if a set of loads is not empty. A branch would cost more fuel.
 func noShareIf(loads uint32) uint32 { return (loads + 1<<maxLoads - 1) >> maxLoads }
 
-// brokenRules returns the rules that a shard breaks on a node.
+// brokenRules returns the rules and spreads that a shard breaks on a node.
 func (t *state) brokenRules(shard uint32, n int) uint32 {
-	if t.lacks[n] == 0 {
-		return t.rulesOf(shard) & t.fails[n]
+	broken := t.rulesOf(shard) & t.fails[n]
+	if t.lacks[n] != 0 {
+		broken |= noShareIf(t.loadsOf(shard) & t.lacks[n])
 	}
-	return t.rulesOf(shard)&t.fails[n] | noShareIf(t.loadsOf(shard)&t.lacks[n])
+	for k := range t.spreads {
+		if d := &t.spreads[k]; d.isFull(shard, t.at[shard], d.domain[n]) {
+			broken |= d.bit
+		}
+	}
+	return broken
+}
+
+// margin returns the part by which a move must gain.
+func (t *state) margin(measured bool) float64 {
+	if measured {
+		return float64(t.Tolerance) / 100
+	}
+	return rounding
+}
+
+// level returns the multiple of its share of a load that a node holds.
+func (t *state) level(c *column, n int) float64 {
+	padding := float64(c.pad * float64(t.p.Counts[n]))
+	if c.zeros != nil {
+		padding = float64(c.pad*float64(t.p.Counts[n]-c.zeros[n])) + float64(c.zeroPad*float64(c.zeros[n]))
+	}
+	return (float64(c.used[n]) + padding) / c.whole / c.share[n]
+}
+
+// meanLevels returns for each tier the levels at which its nodes would be even.
+func (t *state) meanLevels() [][maxLoads]float64 {
+	means := make([][maxLoads]float64, len(t.tiers))
+	for r := range t.loads {
+		c, shares := &t.loads[r], make([]float64, len(t.tiers))
+		for _, n := range t.s.Candidates {
+			means[t.tier[n]][r] += float64(t.level(c, n) * c.share[n])
+			shares[t.tier[n]] += c.share[n]
+		}
+		for k, share := range shares {
+			means[k][r] /= share
+		}
+	}
+	return means
 }
 
 // nodesInUse counts the candidates that the rules and the capacities of the next load favour, and those of the tiers to
@@ -315,7 +368,7 @@ func (t *state) nodesInUse() (count int64) {
 		lacks := t.lacks[n] >> len(t.loads)
 		failed := t.fails[n]&t.common | lacks
 		least = min(least, failed)
-		if len(t.Limit) > 0 && failed < required && t.p.Counts[n] > 0 {
+		if len(t.limits) > 0 && failed < required && t.p.Counts[n] > 0 {
 			spilled[t.tier[n]][lacks] = true
 		}
 	}
@@ -400,7 +453,7 @@ func (t *state) mostParts() []float64 {
 	}
 	for r := range t.limits {
 		c := &t.limits[r]
-		if t.Limit[r].Of != Shards || c.only != nil {
+		if c.name != Shards || c.only != nil {
 			continue
 		}
 		held, unplaced := make([]int64, len(t.tiers)), inUse
@@ -437,109 +490,6 @@ func (t *state) fitPools(tiers []pools, pool []uint8, capacity []float64) {
 			}
 		}
 	}
-}
-
-// readLimit gives a limit a bit in a breach, or a higher one if all nodes together can meet it.
-func (t *state) readLimit(l Limit, bit uint32) column {
-	c := t.readColumn(l.Of, l.Shards, isMetric(l.Of) && t.s.Load.Metric(l.Of) == nil)
-	c.most = make([]int64, len(t.fails))
-	shift, factor := 0, int64(1)
-	switch l.Of {
-	case Bytes:
-		shift = 10
-	case Traffic:
-		factor = 1000
-	}
-	for _, n := range t.s.Candidates {
-		c.most[n] = int64(min(l.Most(&t.s.Nodes[n])>>shift, 1<<46)) * factor
-	}
-	if c.guessed {
-		t.limitToShares(&c)
-	}
-	excess, noise := c.total, c.total*int64(t.Tolerance)/200
-	for _, n := range t.s.Candidates {
-		if excess > -noise && t.fails[n]&t.common < required {
-			excess -= c.most[n]
-		}
-	}
-	c.bit, c.marginal = bit, c.measured && -noise < excess && excess < noise
-	if excess <= 0 {
-		c.bit <<= maxLoads
-	}
-	return c
-}
-
-// addLimit appends a limit. It outranks an earlier one only if it can be met and that one cannot. Where noise decides
-// this, the two are peers: a move for one must not break the other, or a later one would undo it.
-func (t *state) addLimit(c column) {
-	for r := range t.limits {
-		l := &t.limits[r]
-		if l.marginal && (c.marginal || c.bit >= 1<<maxLoads) || c.marginal && l.bit < 1<<maxLoads {
-			l.peers, c.peers = l.peers|c.bit, c.peers|l.bit
-		}
-	}
-	t.limits = append(t.limits, c)
-}
-
-// free returns how much more a node may take, or -1 if it is over the limit. A measured load leaves the tolerance free,
-// or noise would push shards out again.
-func (t *state) free(c *column, n int) int64 {
-	switch {
-	case c.used[n] > c.most[n]:
-		return -1
-	case c.measured:
-		return max(c.most[n]-c.most[n]*int64(t.Tolerance)/100-c.used[n], 0)
-	}
-	return c.most[n] - c.used[n]
-}
-
-// needed returns how much a node must have free for a shard, or -1 if the limit is not for that shard.
-func (c *column) needed(shard uint32) int64 {
-	amount := c.of(shard)
-	if amount == 0 && c.only != nil && !c.only(shard) {
-		return -1
-	}
-	return amount
-}
-
-// divisor returns a node's limit as a number above 0.
-func (c *column) divisor(n int) float64 {
-	if c.most[n] == 0 {
-		return rounding
-	}
-	return float64(c.most[n])
-}
-
-// fill returns the multiple of its limit that a node holds.
-func (c *column) fill(n int) float64 { return float64(c.used[n]) / c.divisor(n) }
-
-// margin returns the part by which a move must gain.
-func (t *state) margin(measured bool) float64 {
-	if measured {
-		return float64(t.Tolerance) / 100
-	}
-	return rounding
-}
-
-// ceiling returns the most important limit in a breach on some node, or 0. A shard may leave for a node where it breaks
-// that limit too, but only if that node stays below the returned fill. It may not break the limit's peers there.
-func (t *state) ceiling(breach uint32, n int) (bit, peers uint32, fill float64) {
-	for r := 0; breach&overLimit != 0 && r < len(t.limits); r++ {
-		if c := &t.limits[r]; breach&c.bit > bit {
-			bit, peers, fill = c.bit, c.peers, c.fill(n)/(1+t.margin(c.measured))
-		}
-	}
-	return bit, peers, fill
-}
-
-// hasOwnLimit reports whether a shard counts in a limit that selects shards.
-func (t *state) hasOwnLimit(shard uint32) bool {
-	for r := range t.limits {
-		if t.limits[r].only != nil && t.limits[r].of(shard) > 0 {
-			return true
-		}
-	}
-	return false
 }
 
 func (t *state) readRule(r Rule, bit uint32) {

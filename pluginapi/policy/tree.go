@@ -58,7 +58,12 @@ type search struct {
 	broken []uint32 // by node, the rules that those shards break
 	steps  int      // that remain
 
+	// A node that has no single move leaves first and broken. These keep its list and its rules for the pairs.
+	exhausted, everBroken []uint32
+	mending               uint32 // if it is not 0, choose tries only to mend these rules
+
 	headroom   []headroom // by entry and limit
+	domains    []uint32   // by entry and spread, that of all its nodes, or 0 if they differ
 	allocating bool
 	givers     []int // the first nodes that have given a shard in this plan
 
@@ -69,6 +74,7 @@ type search struct {
 	turn       int     // the index of the candidate that was last tried as a cheaper target
 
 	// The selected shard, and the best node for it so far.
+	shard  uint32
 	part   [maxLoads]float64
 	amount [maxLoads]int64
 	rules  uint32
@@ -95,6 +101,8 @@ func (t *search) build(nodes []int) {
 		switch {
 		case t.fails[a] != t.fails[b]:
 			return cmp.Compare(t.fails[a], t.fails[b])
+		case len(t.spreads) > 0 && t.spreads[0].domain[a] != t.spreads[0].domain[b]:
+			return cmp.Compare(t.spreads[0].domain[a], t.spreads[0].domain[b])
 		case share[a] != share[b]:
 			return cmp.Compare(share[b], share[a])
 		case others != nil && others[a] != others[b]:
@@ -118,6 +126,24 @@ func (t *search) build(nodes []int) {
 			t.merge(i)
 		}
 	}
+	t.setDomains(nodes)
+}
+
+// setDomains notes which subtrees lie within one domain of a spread.
+func (t *search) setDomains(nodes []int) {
+	count, half := len(t.spreads), len(t.tree)/2
+	t.domains = make([]uint32, len(t.tree)*count)
+	for k := range t.spreads {
+		for i, n := range nodes {
+			t.domains[(half+i)*count+k] = t.spreads[k].domain[n]
+		}
+		for i := half - 1; i > 0; i-- {
+			left := t.domains[2*i*count+k]
+			if left == t.domains[(2*i+1)*count+k] || t.tree[2*i+1].share[0] == 0 {
+				t.domains[i*count+k] = left
+			}
+		}
+	}
 }
 
 // measure sets the leaf of a node.
@@ -126,12 +152,7 @@ func (t *search) measure(n int) {
 	e.node, e.fails, e.lacks, e.priority = n, t.fails[n], t.lacks[n], cost{breach: t.broken[n]}
 	for r := range t.loads {
 		c := &t.loads[r]
-		e.share[r] = c.share[n]
-		padding := float64(c.pad * float64(t.p.Counts[n]))
-		if c.zeros != nil {
-			padding = float64(c.pad*float64(t.p.Counts[n]-c.zeros[n])) + float64(c.zeroPad*float64(c.zeros[n]))
-		}
-		e.level[r] = (float64(c.used[n]) + padding) / c.whole / c.share[n]
+		e.share[r], e.level[r] = c.share[n], t.level(c, n)
 		if e.level[r] > e.priority.load {
 			e.priority.load = e.level[r]
 		}
@@ -224,13 +245,16 @@ func (t *search) add(shard uint32, n int, sign int64) {
 	for r := range t.limits {
 		t.limits[r].used[n] += sign * t.limits[r].of(shard)
 	}
+	for k := range t.spreads {
+		t.spreads[k].add(shard, n, sign)
+	}
 	t.update(n)
 }
 
 // selectShard sets the shard that cost and find are about, and returns its size.
 func (t *search) selectShard(shard uint32) (size float64) {
 	t.steps--
-	t.rules = t.rulesOf(shard) | unmeasured | closed
+	t.shard, t.rules = shard, t.rulesOf(shard)|unmeasured|closed
 	if t.lacked != 0 {
 		t.has = t.loadsOf(shard)
 	}
@@ -256,6 +280,11 @@ func (t *search) cost(i int) cost {
 	for r := range t.loads {
 		c.load += float64(t.part[r] * (e.level[r] + t.part[r]/e.share[r]))
 	}
+	for k := range t.spreads {
+		if d := &t.spreads[k]; d.isFull(t.shard, t.at[t.shard], t.domains[i*len(t.spreads)+k]) {
+			c.breach |= d.bit
+		}
+	}
 	var over, worst uint32
 	var fill float64
 	for r := range t.limits {
@@ -271,7 +300,7 @@ func (t *search) cost(i int) cost {
 		return c
 	}
 	c.breach = withLimits(c.breach, over)
-	if over&t.peers != 0 {
+	if over&(t.peers|t.hard) != 0 {
 		c.breach |= closed
 	}
 	if worst != 0 {

@@ -1,0 +1,176 @@
+package policy
+
+import (
+	"math/bits"
+	"slices"
+)
+
+// counters is a hash table of counts with 40-bit keys. A map would cost a guest several times the fuel.
+type counters []uint64
+
+// An entry is its key plus 1, followed by the count. It is 0 while it is vacant.
+const countBits, countMask = 24, 1<<24 - 1
+
+// newCounters returns a table for so many keys.
+func newCounters(keys int) counters { return make(counters, 1<<bits.Len(uint(keys+keys/4+1))) }
+
+// find returns the index at which a key is, or would be.
+func (c counters) find(key uint64) uint32 {
+	mask := uint64(len(c) - 1)
+	i := key * 0x9e3779b97f4a7c15 >> 40 & mask
+	for c[i] != 0 && c[i]>>countBits != key+1 {
+		i = (i + 1) & mask
+	}
+	return uint32(i)
+}
+
+// add changes the count of a key, and returns its index.
+func (c counters) add(key uint64, delta int64) uint32 {
+	i := c.find(key)
+	c[i] = (c[i] | (key+1)<<countBits) + uint64(delta)
+	return i
+}
+
+// spread counts the shards of each group in each domain. Groups and domains are numbered from 1.
+type spread struct {
+	bit          uint32   // in a breach
+	domain       []uint32 // by node; 0 unless it is a candidate
+	group        []uint32 // by shard; 0 unless it counts
+	most         []uint32 // by group, its even part for a domain, rounded up
+	counts       counters // by group and domain
+	uneven       []bool   // by group, whether some domain had more at first; nil if none had
+	unevenGroups int
+}
+
+func cell(group, domain uint32) uint64 { return uint64(group)<<16 | uint64(domain) }
+
+// isFull reports whether a domain has its part of a shard's group without that shard, which is on the node at.
+func (d *spread) isFull(shard, at, domain uint32) bool {
+	group := d.group[shard]
+	if group == 0 || domain == 0 {
+		return false
+	}
+	count := uint32(d.counts[d.counts.find(cell(group, domain))] & countMask)
+	if at != none && d.domain[at] == domain {
+		return count > d.most[group]
+	}
+	return count >= d.most[group]
+}
+
+// add counts a shard on a node, or with a sign of -1 takes it away.
+func (d *spread) add(shard uint32, n int, sign int64) {
+	if d.group[shard] != 0 && d.domain[n] != 0 {
+		d.counts.add(cell(d.group[shard], d.domain[n]), sign)
+	}
+}
+
+func (t *state) isSpread(shard uint32) bool {
+	for k := range t.spreads {
+		if t.spreads[k].group[shard] != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *state) readSpread(term Spread, bit uint32) spread {
+	d := spread{bit: bit, domain: make([]uint32, len(t.fails)), group: make([]uint32, len(t.at))}
+	names, domains := newCounters(len(t.s.Candidates)), uint32(0)
+	for _, n := range t.s.Candidates {
+		hash := term.domain(&t.s.Nodes[n])
+		i := names.add((hash^hash>>32)&(1<<39-1), 0)
+		if names[i]&countMask == 0 {
+			domains++
+			names[i] += uint64(domains)
+		}
+		d.domain[n] = uint32(names[i] & countMask)
+	}
+	members := t.readGroups(&d, term)
+	t.divideGroups(&d, int(domains))
+	d.counts = newCounters(min(2*members, len(d.most)*int(domains))) // each shard may move once
+	d.countShards(t.at)
+	return d
+}
+
+// readGroups numbers the groups, and leaves their sizes in most. Unused shards are not part of a size, or the first
+// shards to be used could all share a domain. It returns how many shards count.
+func (t *state) readGroups(d *spread, term Spread) (members int) {
+	numbers, sizes := counters(nil), make([]uint32, 2, len(t.at)+2)
+	if term.Group != nil {
+		numbers = newCounters(len(t.at))
+	}
+	for shard, n := range t.at {
+		if term.Shards != nil && !term.Shards(uint32(shard)) {
+			continue
+		}
+		group := uint32(1)
+		if term.Group != nil {
+			i := numbers.add(uint64(term.Group(uint32(shard))), 0)
+			if numbers[i]&countMask == 0 {
+				numbers[i], sizes = numbers[i]+uint64(len(sizes)), append(sizes, 0)
+			}
+			group = uint32(numbers[i] & countMask)
+		}
+		d.group[shard], members = group, members+1
+		if n != none {
+			sizes[group]++
+		}
+	}
+	for _, shard := range t.asked {
+		if t.at[shard] == none {
+			sizes[d.group[shard]]++
+		}
+	}
+	d.most = sizes
+	return members
+}
+
+// mostRuleSets bounds how often divideGroups counts domains. Further groups are divided as if they had no own rules.
+const mostRuleSets = 32
+
+// divideGroups divides each size by the domains that have a node for the group: one that has a share, and meets the
+// requirements that all of its shards have.
+func (t *state) divideGroups(d *spread, domains int) {
+	const binding = ^(required - 1) | noShare
+	var own []uint32 // by group
+	if t.special != nil && len(t.Require) > 0 {
+		own = slices.Repeat([]uint32{binding}, len(d.most))
+		for shard, group := range d.group {
+			own[group] &= t.special[shard]
+		}
+	}
+	count := func(rules uint32) (parts uint32) {
+		seen := make([]bool, domains+1)
+		for _, n := range t.s.Candidates {
+			if t.fails[n]&(rules|t.common)&binding == 0 && !seen[d.domain[n]] {
+				seen[d.domain[n]], parts = true, parts+1
+			}
+		}
+		return max(parts, 1)
+	}
+	sets, parts := []uint32{0}, []uint32{count(0)}
+	for group, size := range d.most {
+		k := 0
+		if own != nil {
+			k = slices.Index(sets, own[group])
+		}
+		if k < 0 && len(sets) < mostRuleSets {
+			k, sets, parts = len(sets), append(sets, own[group]), append(parts, count(own[group]))
+		}
+		d.most[group] = max((size+parts[max(k, 0)]-1)/parts[max(k, 0)], 1)
+	}
+}
+
+func (d *spread) countShards(at []uint32) {
+	uneven := make([]bool, len(d.most))
+	for shard, group := range d.group {
+		n := at[shard]
+		if group == 0 || n == none || d.domain[n] == 0 {
+			continue
+		}
+		i := d.counts.add(cell(group, d.domain[n]), 1)
+		if uint32(d.counts[i]&countMask) > d.most[group] && !uneven[group] {
+			uneven[group], d.uneven, d.unevenGroups = true, uneven, d.unevenGroups+1
+		}
+	}
+}
