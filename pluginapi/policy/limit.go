@@ -56,11 +56,17 @@ func (t *state) readLimit(l Limit) column {
 		t.limitToShares(&c)
 	}
 	excess, noise := c.total, c.total*int64(t.Tolerance)/200
+	var held, capacity float64
 	for _, n := range t.s.Candidates {
-		if excess > -noise && t.fails[n]&t.common < required {
+		if t.fails[n]&t.common >= required {
+			continue
+		}
+		held, capacity = held+float64(c.used[n]), capacity+float64(c.most[n])
+		if excess > -noise {
 			excess -= c.most[n]
 		}
 	}
+	c.meanFill = held / max(capacity, 1)
 	c.bit, c.marginal = 1<<(maxLoads-1-len(t.limits)), !l.Hard && c.measured && -noise < excess && excess < noise
 	if excess <= 0 || l.Hard {
 		c.bit <<= maxLoads

@@ -19,6 +19,7 @@ type memo struct {
 	reservations          []reservation
 	skipped               []skip
 	failures, pausedUntil uint64 // of releases
+	quietCalls            uint64 // in a row, up to settledCalls
 	pairsFirst            bool   // the next call keeps most of its steps for pairs
 }
 
@@ -57,11 +58,11 @@ func bit(is bool) uint64 {
 
 // encode returns nil if there is nothing to remember.
 func (m *memo) encode(s *pluginapi.Snapshot) []byte {
-	if m.known|m.waitUntil|m.failures == 0 && len(m.reservations)+len(m.skipped) == 0 && !m.pairsFirst {
+	if m.known|m.waitUntil|m.failures|m.quietCalls == 0 && len(m.reservations)+len(m.skipped) == 0 && !m.pairsFirst {
 		return nil
 	}
 	b := appendNumbers(nil, uint64(len(s.Owners)), m.known, m.waitUntil, bit(m.lost), m.failures, m.pausedUntil,
-		bit(m.pairsFirst))
+		bit(m.pairsFirst), m.quietCalls)
 	for _, k := range m.skipped {
 		b = appendNumbers(append(b, '\n'), uint64(k.shard), k.until)
 	}
@@ -73,11 +74,11 @@ func (m *memo) encode(s *pluginapi.Snapshot) []byte {
 }
 
 func readMemo(s *pluginapi.Snapshot) memo {
-	var v [7]uint64
+	var v [8]uint64
 	header, rest, _ := strings.Cut(string(s.Memo), "\n")
 	cutNumbers(header, v[:])
 	m := memo{known: v[1], waitUntil: v[2], lost: v[3] != 0, failures: min(v[4], mostFailures), pausedUntil: v[5]}
-	m.pairsFirst = v[6] != 0
+	m.pairsFirst, m.quietCalls = v[6] != 0, min(v[7], settledCalls)
 	for count := v[0]; rest != "" && count == uint64(len(s.Owners)); { // a reshard changes what the numbers mean
 		var line string
 		line, rest, _ = strings.Cut(rest, "\n")

@@ -20,6 +20,10 @@ const (
 	disruption = 4
 	// A call tries to make room for so many shards without an owner.
 	mostUnowned = 8
+	// There are so many possible pairs that noise keeps making one look useful. So after this many calls without a
+	// move, a placement counts as settled, and the next pair must gain twice as much. So many single moves in one plan
+	// are no noise, and unsettle it too.
+	settledCalls, unsettlingMoves = 10, 3
 )
 
 // An offer is a shard that could leave its node.
@@ -55,6 +59,7 @@ type pairing struct {
 	engaged    []bool    // by node; each is in one pair at a time
 	means      [][maxLoads]float64
 	noise      float64 // the part by which a balanced figure may be off
+	settled    bool    // the next pair has to clear higher thresholds
 	mayDisrupt bool
 	found      pair
 }
@@ -66,6 +71,9 @@ func (t *search) findPairs(most int) (moves []pluginapi.Move) {
 	}
 	e := pairing{search: t, offers: make([][]offer, len(t.fails)), engaged: make([]bool, len(t.fails))}
 	e.noise, e.means = t.margin(t.measured)/2, t.meanLevels()
+	if t.memo.quietCalls == settledCalls {
+		e.noise, e.settled = 2*e.noise, true
+	}
 	for _, r := range t.memo.reservations {
 		if owner := t.s.Owners[r.shard]; owner != none {
 			e.engaged[owner], e.engaged[r.to] = true, true
@@ -118,7 +126,16 @@ func (e *pairing) reopen() {
 
 // needsPair reports whether a node has a breach, or is above its share by more than the tolerance.
 func (e *pairing) needsPair(n int) bool {
-	return e.isAbove(n, 2*e.noise) || e.tree[e.leaf[n]].priority.breach != 0
+	return e.isAbove(n, 2*e.noise) || e.broken[n] != 0 || e.limitToRelieve(n) >= 0
+}
+
+// limitToRelieve is worstLimit, except that a settled placement ignores an excess that is likely to be noise.
+func (e *pairing) limitToRelieve(n int) int {
+	r := e.worstLimit(n)
+	if r >= 0 && e.settled && e.limits[r].fill(n) < 1+e.margin(e.limits[r].measured)/4 {
+		return -1
+	}
+	return r
 }
 
 // isAbove reports whether a node exceeds its share of some load by more than a part.
@@ -206,11 +223,15 @@ func (e *pairing) findPair(a int, mine []offer) {
 }
 
 // room returns how much more a node may hold after an exchange. It may use its reserve up to the other node's fill,
-// or half of the way there if that node is over the limit.
+// or half of the way there if that node is over the limit. If all nodes are into their reserves, it may also pass the
+// mean fill a little, or only shards of the same size could change places.
 func (e *pairing) room(c *column, n, other int) int64 {
 	fill := c.fill(other)
 	if fill > 1 {
 		fill = min((fill+c.fill(n))/2, 1)
+	}
+	if slack := e.margin(c.measured) / 6; fill < c.meanFill+slack && c.meanFill+slack < 1-slack/2 {
+		fill = c.meanFill + slack
 	}
 	return max(e.free(c, n), min(int64(fill*float64(c.most[n])), c.most[n])-c.used[n]-c.leaving[n], 0)
 }
@@ -220,7 +241,7 @@ func (e *pairing) compareNodes(a, b int, mine []offer) (tried bool) {
 	var free, roomA, roomB [maxLoads]int64
 	limits, worst, cooler := len(e.limits), -1, false
 	if a != pluginapi.NoTarget {
-		worst = e.worstLimit(a)
+		worst = e.limitToRelieve(a)
 		for r := range e.loads {
 			cooler = cooler || e.tree[e.leaf[b]].level[r]*(1+2*e.noise) < e.tree[e.leaf[a]].level[r]
 		}
@@ -337,10 +358,7 @@ func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
 		if c != a {
 			back = 0
 		}
-		// If the fills differ by no more than noise, the balance must gain too, or noise would keep shards moving.
-		margin, after := e.margin(l.measured), l.fill(b)+float64(x.amount[worst]-y.amount[worst])/l.divisor(b)
-		net := x.amount[worst] - back
-		if float64(net) > margin*float64(back) && (gain.load > 0 || after*(1+margin) < l.fill(a)) {
+		if net := x.amount[worst] - back; float64(net) > e.margin(l.measured)*float64(back) {
 			relief := float64(min(net, l.used[a]-l.most[a])) / l.divisor(a)
 			gain = cost{breach: max(mends, overLimit), load: relief + float64(gain.load*tieBreak)}
 		}
@@ -371,7 +389,7 @@ func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
 // disruptiveOrder returns how two shards change places although neither fits first, or -1 if they must not. Shards that
 // may be stopped are released. Otherwise one node exceeds a soft limit by one shard until the other has left.
 func (e *pairing) disruptiveOrder(p *pair) order {
-	if !e.mayDisrupt || p.gain.breach == 0 && !e.isLargeGain(p.a, p.b) {
+	if !e.mayDisrupt || !e.isLargeGain(p) {
 		return -1
 	}
 	for r := range e.limits { // the second move would never be made
@@ -392,10 +410,19 @@ func (e *pairing) disruptiveOrder(p *pair) order {
 	return -1
 }
 
-// isLargeGain reports whether a node is so far above another that this justifies a disruption.
-func (e *pairing) isLargeGain(a, b int) bool {
+// isLargeGain reports whether an exchange justifies a disruption: it mends a term, or one node is far above the other.
+// An excess within the tolerance does not justify a larger one.
+func (e *pairing) isLargeGain(p *pair) bool {
+	if worst := e.worstLimit(p.a); worst >= 0 && p.gain.breach == overLimit && !e.s.Stoppable {
+		c := &e.limits[worst]
+		if c.fill(p.a) > 1+e.margin(c.measured) {
+			return true
+		}
+	} else if p.gain.breach != 0 {
+		return true
+	}
 	for r := range e.loads {
-		if e.tree[e.leaf[a]].level[r] > e.tree[e.leaf[b]].level[r]*(1+disruption*e.margin(true)) {
+		if e.tree[e.leaf[p.a]].level[r] > e.tree[e.leaf[p.b]].level[r]*(1+disruption*e.margin(true)) {
 			return true
 		}
 	}

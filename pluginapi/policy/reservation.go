@@ -146,5 +146,19 @@ func (t *search) plan(limits pluginapi.MoveLimits) pluginapi.Plan {
 		more = t.findPairs(most - len(moves))
 		t.memo.pairsFirst = kept == 0 && starved || kept > 0 && len(t.memo.reservations) > 0
 	}
-	return pluginapi.Plan{Moves: append(moves, more...), Memo: t.memo.encode(t.s)}
+	moves = append(moves, more...)
+	t.countQuietCalls(len(moves))
+	return pluginapi.Plan{Moves: moves, Memo: t.memo.encode(t.s)}
+}
+
+// countQuietCalls follows a plan with so many moves. Only measured loads have noise, and only limits need pairs.
+func (t *search) countQuietCalls(moves int) {
+	m, isMeasured := &t.memo, func(c column) bool { return c.measured }
+	switch {
+	case len(t.limits) == 0 || !t.measured && !slices.ContainsFunc(t.limits, isMeasured),
+		len(m.reservations) > 0 || moves >= unsettlingMoves || moves > 0 && m.quietCalls < settledCalls:
+		m.quietCalls = 0
+	case !m.pairsFirst:
+		m.quietCalls = min(m.quietCalls+1, settledCalls)
+	}
 }

@@ -55,6 +55,7 @@ type column struct {
 	// For a limit.
 	most     []int64           // by node
 	leaving  []int64           // by node, what it still holds although used counts it at the target of a move
+	meanFill float64           // of the permitted nodes together
 	label    string            // for reasons
 	hard     bool              // as stated; see state.hard
 	ofHost   bool              // it is Snapshot.MaxShards

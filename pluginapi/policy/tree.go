@@ -97,6 +97,7 @@ func newSearch(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *search {
 // build makes the tree of some nodes. Similar ones are neighbours, which keeps the bounds tight.
 func (t *search) build(nodes []int) {
 	others, share := t.s.OtherShards(t.p), t.loads[0].share
+	free := t.scarceRoom()
 	slices.SortFunc(nodes, func(a, b int) int {
 		switch {
 		case t.fails[a] != t.fails[b]:
@@ -105,6 +106,8 @@ func (t *search) build(nodes []int) {
 			return cmp.Compare(t.spreads[0].domain[a], t.spreads[0].domain[b])
 		case share[a] != share[b]:
 			return cmp.Compare(share[b], share[a])
+		case free != nil && free[a] != free[b]:
+			return cmp.Compare(free[b], free[a])
 		case others != nil && others[a] != others[b]:
 			return cmp.Compare(others[a], others[b])
 		}
@@ -127,6 +130,23 @@ func (t *search) build(nodes []int) {
 		}
 	}
 	t.setDomains(nodes)
+}
+
+// scarceRoom returns what each node has free under the first limit that is short of room somewhere, or nil. Otherwise
+// most subtrees would have one idle node and another with room, and so look better than any real node.
+func (t *search) scarceRoom() []int64 {
+	for r := range t.limits {
+		c := &t.limits[r]
+		if c.only != nil || !slices.ContainsFunc(t.s.Candidates, func(n int) bool { return t.free(c, n) < c.mean }) {
+			continue
+		}
+		free := make([]int64, len(t.fails))
+		for _, n := range t.s.Candidates {
+			free[n] = min(t.free(c, n), 8*c.mean) // more makes no difference to most shards
+		}
+		return free
+	}
+	return nil
 }
 
 // setDomains notes which subtrees lie within one domain of a spread.
