@@ -3,6 +3,7 @@ package host_test
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -23,16 +24,14 @@ func fullCluster(nodes int) *pluginapi.Snapshot {
 		s.Owners[shard], players[shard] = n, uint32(10_000*math.Exp(r.NormFloat64()/2))
 		held[n] += uint64(players[shard])
 		s.Load.RateSlow[shard] *= 1 + n%3/2
-		for _, m := range s.Load.Metrics {
-			m.Values[shard] *= 1 + n%3/2
-		}
 	}
 	for n := range s.Nodes {
 		s.Nodes[n].Weight = 10_000
 	}
 	for shard, n := range s.Owners {
-		s.Load.Metric("players")[shard] = uint32(uint64(players[shard]) * uint64(1_128_000+n%7*4000) / held[n])
+		players[shard] = uint32(uint64(players[shard]) * uint64(1_128_000+n%7*4000) / held[n]) // 94 to 96 %
 	}
+	s.Load.Metrics[slices.Index(policyMetrics, "players")].Values = players // the others are the same as RateSlow
 	s.Stoppable, s.MaxShards = true, uint64((len(s.Owners)+nodes-1)/nodes)
 	return s
 }

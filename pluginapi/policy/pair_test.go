@@ -109,3 +109,108 @@ func TestExchangesSettle(t *testing.T) {
 		require.Empty(t, goalOf(p, m.s).Violations, trial)
 	}
 }
+
+func TestExchangesBalanceNodesNearALimit(t *testing.T) {
+	r := rand.New(rand.NewPCG(21, 0))
+	for _, fill := range []float64{0.7, 0.88, 0.93, 0.96} {
+		in := randomInstance(r, 12, 160, fill, false)
+		single, paired := in.model(), in.model()
+		single.single = true
+		require.True(t, single.settle(500) && paired.settle(500))
+		assert.Less(t, in.busiest(paired.s.Owners)/in.anneal(r), 1.15, fill)
+		assert.Less(t, in.busiest(paired.s.Owners), in.busiest(single.s.Owners), fill)
+	}
+}
+
+func TestTheHostsLimitIsEnoughForExchanges(t *testing.T) {
+	in := hotAndFull()
+	m := in.model()
+	m.policy.Limit, m.s.MaxShards, m.forgets = nil, 8, 0.2
+	require.True(t, m.settle(200))
+	assert.InDelta(t, 1, in.busiest(m.s.Owners), 1e-9)
+	assert.NotContains(t, m.s.Owners, none)
+}
+
+func TestShardsThatMayNotStopExceedASoftLimitByOne(t *testing.T) {
+	for _, hard := range []bool{false, true} {
+		in := hotAndFull()
+		m := in.model()
+		m.s.Stoppable, m.slowest, m.policy.Limit[0].Hard = false, 3, hard
+		m.watch = func(_ uint32, n int) { assert.LessOrEqual(t, m.s.Placement().Counts[n], 9) }
+		require.True(t, m.settle(200))
+		assert.Equal(t, slices.Repeat([]int{8}, 8), m.s.Placement().Counts)
+		assert.Equal(t, hard, m.moves == 0)
+		assert.Equal(t, hard, len(goalOf(m.policy, m.s).Unmet) == 1)
+	}
+}
+
+func TestASmallGainDisruptsNothing(t *testing.T) {
+	for _, stoppable := range []bool{true, false} {
+		cpu := []uint32{600, 400, 500, 420} // 1100 and 820
+		in := &instance{CPU: cpu, Mem: times(4, 1), cores: []uint64{1, 1}, most: []uint64{2, 2}, counted: true}
+		for _, moves := range []int{2, 0} {
+			m := in.model()
+			m.s.Stoppable = stoppable
+			require.True(t, m.settle(50))
+			assert.Equal(t, moves, m.moves)
+			cpu[3] = 520 // 1100 and 920
+		}
+	}
+}
+
+func TestAShardThatNeverMovesDoesNotBlockItsNode(t *testing.T) {
+	in := hotAndFull()
+	in.CPU[0] = 6000 // so it is always the first choice
+	m := in.model()
+	m.s.Stoppable, m.skips = false, func(move pluginapi.Move) bool { return move.Shard == 0 }
+	m.settle(100)
+	assert.Less(t, in.busiest(m.s.Owners), 1.2)
+}
+
+func TestAReleasedShardWaitsOnlySoLongForItsPartner(t *testing.T) {
+	m := hotAndFull().model()
+	m.slowest = 60
+	require.True(t, m.settle(20_000))
+	assert.LessOrEqual(t, 2000*m.longest, partnerTimeout+4000)
+}
+
+func TestNoiseCausesNoMoreLateMovesThanWithSingleMoves(t *testing.T) {
+	late := map[bool]int{}
+	for _, single := range []bool{true, false} {
+		r := rand.New(rand.NewPCG(22, 0))
+		for trial := range 18 {
+			m := randomInstance(r, 12, 156, append(fills, 1)[2+trial%6], trial%6 == 5).model()
+			m.single, m.slowest, m.noise = single, 3, 0.03
+			for round := range 400 {
+				m.moves *= int(bit(round != 200))
+				m.step()
+			}
+			late[single] += m.moves
+		}
+	}
+	assert.LessOrEqual(t, late[false], late[true])
+}
+
+func TestAnyMemoIsSafe(t *testing.T) {
+	m := hotAndFull().model()
+	m.step()
+	valid, r := m.s.Memo, rand.New(rand.NewPCG(23, 0))
+	require.NotEmpty(t, readMemo(m.s).reservations)
+	for range 2000 {
+		m.s.Memo = slices.Clone(valid)
+		m.s.Memo[r.IntN(len(valid))] = "0123456789 \n-x"[r.IntN(14)]
+		plan := newSearch(new(m.policy), m.s).plan(pluginapi.NoMoveLimits)
+		for _, move := range plan.Moves {
+			require.False(t, m.s.IsBusy(move.Shard) || m.s.OwnerOf(move.Shard) == move.Target)
+		}
+	}
+}
+
+func TestTheLargestMemoFits(t *testing.T) {
+	s := &pluginapi.Snapshot{Nodes: []pluginapi.Node{{Name: string(make([]byte, 255))}}}
+	m := memo{
+		reservations: slices.Repeat([]reservation{{shard: 499_999, awaits: 499_999, since: 1e13}}, mostReservations),
+		skipped:      slices.Repeat([]skip{{499_999, 1e13}}, mostSkips),
+	}
+	assert.Less(t, len(m.encode(s)), pluginapi.MaxMemo)
+}

@@ -38,7 +38,7 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 	t.listMovable()
 	t.exhausted, t.everBroken = slices.Repeat([]uint32{none}, len(t.first)), slices.Clone(t.broken)
 	t.build(slices.Clone(t.s.Candidates))
-	spare, share := baseSteps/2, baseSteps/4/max(len(t.fails), 1)+stepsPerNode
+	spare, share := t.base/2, t.base/4/max(len(t.fails), 1)+t.perNode
 	most, spent := t.s.MoveLimit(t.p.Homed, limits), uint64(0)
 	t.fair, t.affordable = t.fairLevel(), mostPrice
 	for len(moves) < most && t.affordable > 0 && t.steps > 0 && t.tree[1].priority != (cost{}) {
@@ -167,7 +167,7 @@ func (t *search) fairLevel() float64 {
 
 // comparesPrices reports whether the call still has the steps to look for cheaper nodes.
 func (t *search) comparesPrices() bool {
-	return t.Price != nil && t.steps > baseSteps/2+stepsPerNode*len(t.fails)
+	return t.Price != nil && t.steps > t.base/2+t.perNode*len(t.fails)
 }
 
 // compareSources improves a choice by the nodes that come after one, and have the same breach.

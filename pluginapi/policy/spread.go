@@ -31,6 +31,16 @@ func (c counters) add(key uint64, delta int64) uint32 {
 	return i
 }
 
+// number returns the number of a key. A new key gets the one after the last.
+func (c counters) number(key uint64, last *uint32) uint32 {
+	i := c.add(key, 0)
+	if c[i]&countMask == 0 {
+		*last++
+		c[i] += uint64(*last)
+	}
+	return uint32(c[i] & countMask)
+}
+
 // spread counts the shards of each group in each domain. Groups and domains are numbered from 1.
 type spread struct {
 	bit          uint32   // in a breach
@@ -78,12 +88,7 @@ func (t *state) readSpread(term Spread, bit uint32) spread {
 	names, domains := newCounters(len(t.s.Candidates)), uint32(0)
 	for _, n := range t.s.Candidates {
 		hash := term.domain(&t.s.Nodes[n])
-		i := names.add((hash^hash>>32)&(1<<39-1), 0)
-		if names[i]&countMask == 0 {
-			domains++
-			names[i] += uint64(domains)
-		}
-		d.domain[n] = uint32(names[i] & countMask)
+		d.domain[n] = names.number((hash^hash>>32)&(1<<39-1), &domains)
 	}
 	members := t.readGroups(&d, term)
 	t.divideGroups(&d, int(domains))
@@ -94,35 +99,53 @@ func (t *state) readSpread(term Spread, bit uint32) spread {
 
 // readGroups numbers the groups, and leaves their sizes in most. Unused shards are not part of a size, or the first
 // shards to be used could all share a domain. It returns how many shards count.
-func (t *state) readGroups(d *spread, term Spread) (members int) {
-	numbers, sizes := counters(nil), make([]uint32, 2, len(t.at)+2)
-	if term.Group != nil {
-		numbers = newCounters(len(t.at))
+func (t *state) readGroups(d *spread, term Spread) int {
+	last := numberGroups(d.group, term.Group, term.Shards)
+	d.most = make([]uint32, last+1)
+	unselected := countMembers(d.most, d.group, t.at)
+	for _, shard := range t.asked {
+		if t.at[shard] == none {
+			d.most[d.group[shard]]++
+		}
 	}
-	for shard, n := range t.at {
-		if term.Shards != nil && !term.Shards(uint32(shard)) {
+	return len(t.at) - unselected
+}
+
+// numberGroups returns the highest number. A group below the number of shards needs no table, which saves fuel.
+//
+//go:noinline
+func numberGroups(groups []uint32, groupOf func(uint32) uint32, only func(uint32) bool) (last uint32) {
+	var large counters
+	count, further := uint32(len(groups)), uint32(len(groups))
+	for shard := range groups {
+		if only != nil && !only(uint32(shard)) {
 			continue
 		}
-		group := uint32(1)
-		if term.Group != nil {
-			i := numbers.add(uint64(term.Group(uint32(shard))), 0)
-			if numbers[i]&countMask == 0 {
-				numbers[i], sizes = numbers[i]+uint64(len(sizes)), append(sizes, 0)
-			}
-			group = uint32(numbers[i] & countMask)
+		var group uint32
+		if groupOf != nil {
+			group = groupOf(uint32(shard))
 		}
-		d.group[shard], members = group, members+1
-		if n != none {
+		if group >= count {
+			if large == nil {
+				large = newCounters(len(groups))
+			}
+			group = large.number(uint64(group), &further) - 1
+		}
+		groups[shard], last = group+1, max(last, group+1)
+	}
+	return last
+}
+
+//go:noinline
+func countMembers(sizes, groups, at []uint32) (unselected int) {
+	for shard, n := range at[:len(groups)] {
+		if group := groups[shard]; group == 0 {
+			unselected++
+		} else if n != none {
 			sizes[group]++
 		}
 	}
-	for _, shard := range t.asked {
-		if t.at[shard] == none {
-			sizes[d.group[shard]]++
-		}
-	}
-	d.most = sizes
-	return members
+	return unselected
 }
 
 // mostRuleSets bounds how often divideGroups counts domains. Further groups are divided as if they had no own rules.
@@ -148,28 +171,37 @@ func (t *state) divideGroups(d *spread, domains int) {
 		}
 		return max(parts, 1)
 	}
-	sets, parts := []uint32{0}, []uint32{count(0)}
-	for group, size := range d.most {
-		k := 0
-		if own != nil {
-			k = slices.Index(sets, own[group])
-		}
+	sets, counts := []uint32{0}, []uint32{count(0)}
+	partsOf := func(rules uint32) uint32 {
+		k := slices.Index(sets, rules)
 		if k < 0 && len(sets) < mostRuleSets {
-			k, sets, parts = len(sets), append(sets, own[group]), append(parts, count(own[group]))
+			k, sets, counts = len(sets), append(sets, rules), append(counts, count(rules))
 		}
-		d.most[group] = max((size+parts[max(k, 0)]-1)/parts[max(k, 0)], 1)
+		return counts[max(k, 0)]
+	}
+	most, common := d.most, counts[0]
+	for group, size := range most {
+		parts := common
+		if own != nil && own[group] != 0 {
+			parts = partsOf(own[group])
+		}
+		most[group] = max((size+parts-1)/parts, 1)
 	}
 }
 
+//go:noinline
 func (d *spread) countShards(at []uint32) {
-	uneven := make([]bool, len(d.most))
-	for shard, group := range d.group {
-		n := at[shard]
-		if group == 0 || n == none || d.domain[n] == 0 {
+	groups, domain, counts, most, uneven := d.group, d.domain, d.counts, d.most, make([]bool, len(d.most))
+	for shard, n := range at[:len(groups)] {
+		group := groups[shard]
+		if group == 0 || uint(n) >= uint(len(domain)) || domain[n] == 0 {
 			continue
 		}
-		i := d.counts.add(cell(group, d.domain[n]), 1)
-		if uint32(d.counts[i]&countMask) > d.most[group] && !uneven[group] {
+		key := cell(group, domain[n])
+		i := counts.find(key) // as add, which is not inlined
+		entry := (counts[i] | (key+1)<<countBits) + 1
+		counts[i] = entry
+		if uint32(entry&countMask) > most[group] && !uneven[group] {
 			uneven[group], d.uneven, d.unevenGroups = true, uneven, d.unevenGroups+1
 		}
 	}

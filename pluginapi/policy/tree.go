@@ -17,6 +17,9 @@ import (
 // A call may take so many steps. At about 600 units of fuel each in Go, that is half of the default's fixed part.
 const baseSteps, stepsPerNode = 40_000, 40
 
+// plainStep is the weight of a step with two loads or limits. Further terms make each step cost more, so there are fewer.
+const plainStep = 7
+
 // tieBreak scales the balanced loads where a limit is broken, so that they decide only between equally full nodes.
 const tieBreak = 1e-6
 
@@ -58,6 +61,8 @@ type search struct {
 	broken []uint32 // by node, the rules that those shards break
 	steps  int      // that remain
 
+	base, perNode int // the steps of this call
+
 	// A node that has no single move leaves first and broken. These keep its list and its rules for the pairs.
 	exhausted, everBroken []uint32
 	mending               uint32 // if it is not 0, choose tries only to mend these rules
@@ -88,10 +93,14 @@ type search struct {
 
 func newSearch(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *search {
 	n := len(s.Nodes)
-	return &search{
+	t := &search{
 		state: newState(p, s, asked...), leaf: make([]int, n), first: slices.Repeat([]uint32{none}, n),
-		broken: make([]uint32, n), steps: baseSteps + stepsPerNode*n,
+		broken: make([]uint32, n),
 	}
+	weight := max(plainStep-2+len(t.loads)+len(t.limits)+3*len(t.spreads), plainStep)
+	t.base, t.perNode = baseSteps*plainStep/weight, stepsPerNode*plainStep/weight
+	t.steps = t.base + t.perNode*n
+	return t
 }
 
 // build makes the tree of some nodes. Similar ones are neighbours, which keeps the bounds tight.

@@ -119,13 +119,17 @@ func (t *search) misplaced(shard uint32) (shards []uint32) {
 func (t *search) crowded(shard uint32, next []uint32) (shards []uint32) {
 	for k := range t.spreads {
 		d := &t.spreads[k]
-		for left := len(d.group); d.uneven != nil && left > 0 && len(shards) < mostShards*(k+1); left-- {
+		groups, uneven := d.group, d.uneven
+		for left := len(groups); uneven != nil && left > 0; left-- {
 			if shard == 0 {
-				shard = uint32(len(d.group))
+				shard = uint32(len(groups))
 			}
 			shard--
-			if !d.uneven[d.group[shard]] {
+			if !uneven[groups[shard]] {
 				continue
+			}
+			if len(shards) >= mostShards*(k+1) {
+				break
 			}
 			n := t.at[shard]
 			if n != none && next[shard] != none && !t.unknown[n] && d.isFull(shard, n, d.domain[n]) &&

@@ -1,0 +1,127 @@
+package policy
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+func hardLimit(most uint64) Policy {
+	return Policy{Limit: []Limit{{Name: "memory", Of: "x", Most: Each(most), Hard: true}}}
+}
+
+func metricX(values []uint32) pluginapi.ShardMetric {
+	return pluginapi.ShardMetric{Name: "x", Values: values}
+}
+
+func TestSurvivorsTakeOnlyWhatFits(t *testing.T) {
+	m := newModel(hardLimit(5000), 3, inTurn(3, 12), metricX(times(12, 1000)))
+	m.s.Candidates = []int{0, 1}
+	for shard := 2; shard < 12; shard += 3 {
+		m.s.Owners[shard] = none
+	}
+	require.True(t, m.settle(50))
+	assert.Equal(t, []int{5, 5, 0}, m.s.Placement().Counts)
+	g := goalOf(m.policy, m.s)
+	require.Len(t, g.Unplaceable, 2)
+	assert.Len(t, g.Unmet, 1)
+	assert.Contains(t, newSearch(new(m.policy), m.s, g.Unplaceable...).allocate(g.Unplaceable).Reasons[0], `"memory"`)
+
+	m.s.Candidates = []int{0, 1, 2}
+	require.True(t, m.settle(50))
+	assert.Equal(t, []int{4, 4, 4}, m.s.Placement().Counts)
+	assert.Empty(t, goalOf(m.policy, m.s).Unplaceable)
+}
+
+func TestANodeOverAHardLimitStopsOnlyWhatItMust(t *testing.T) {
+	for name, c := range map[string]struct {
+		values    []uint32
+		stoppable bool
+		stopped   []uint32
+	}{
+		"the smallest that suffices": {[]uint32{100, 700, 300, 150}, true, []uint32{2}},
+		"several":                    {[]uint32{900, 900, 900, 0}, true, []uint32{0, 0}},
+		"within the tolerance":       {[]uint32{500, 550}, true, nil},
+		"state in memory":            {[]uint32{900, 900}, false, nil},
+	} {
+		m := newModel(hardLimit(1000), 1, make([]uint32, len(c.values)), metricX(c.values))
+		m.s.Stoppable, m.slowest = c.stoppable, 5
+		require.True(t, m.settle(100), name)
+		assert.Equal(t, len(c.stopped), m.moves, name)
+		if len(c.stopped) == 1 {
+			assert.Equal(t, none, m.s.Owners[c.stopped[0]], name)
+		}
+	}
+}
+
+func TestNoiseDoesNotStopAndStartShards(t *testing.T) {
+	m := newModel(hardLimit(5000), 2, slices.Repeat([]uint32{none}, 14), metricX(times(14, 1000)))
+	m.noise = 0.03
+	for range 500 {
+		m.step()
+	}
+	assert.Zero(t, m.released)
+	assert.Equal(t, []int{5, 5}, m.s.Placement().Counts)
+}
+
+func TestAHardLimitOutranksAnEarlierSoftOne(t *testing.T) {
+	most := func(limits ...uint64) func(*pluginapi.Node) uint64 {
+		return func(n *pluginapi.Node) uint64 { return limits[number(n)] }
+	}
+	p := Policy{Limit: []Limit{{Of: Shards, Most: most(9, 1)}, {Of: Shards, Most: most(2, 9), Hard: true}}}
+	s := holding(times(6, 1), 6, 0)
+	assert.Equal(t, "its node is over Limit 2", movesOf(p, s)[0].Reason)
+	assert.Equal(t, []float64{2, 4}, settle(t, p, s))
+}
+
+func TestRequireDoesNotOverfillAHardLimit(t *testing.T) {
+	p := hardLimit(1000)
+	p.Require = firstNodes(1)
+	s := holding(times(4, 400), 0, 4)
+	assert.Equal(t, []float64{800, 800}, settle(t, p, s))
+	assert.Empty(t, goalOf(p, s).Violations)
+}
+
+// After an election, nobody knows how full the nodes are.
+func TestAHardLimitWaitsForTheFiguresOfANode(t *testing.T) {
+	m := newModel(hardLimit(5000), 2, append(inTurn(2, 10), none), metricX(times(11, pluginapi.UnknownLoad)))
+	for range firstWait/2000 - 1 {
+		m.step()
+	}
+	assert.Equal(t, none, m.s.Owners[10])
+	m.settle(20)
+	assert.NotEqual(t, none, m.s.Owners[10], "figures that never come must not keep it down")
+
+	cold := newModel(hardLimit(5000), 2, slices.Repeat([]uint32{none}, 20), metricX(times(20, pluginapi.UnknownLoad)))
+	cold.step()
+	assert.Equal(t, []int{10, 10}, cold.s.Placement().Counts)
+}
+
+func TestAChainMakesRoomForAWaitingShard(t *testing.T) {
+	m := newModel(hardLimit(1000), 2, []uint32{0, 1, none}, metricX([]uint32{400, 400, 800}))
+	require.True(t, m.settle(50))
+	assert.NotContains(t, m.s.Owners, none)
+	assert.Equal(t, 1, m.moves)
+}
+
+func TestNoStartExceedsAHardLimit(t *testing.T) {
+	r := rand.New(rand.NewPCG(11, 0))
+	for trial := range 600 {
+		fill := []float64{0.8, 0.93, 0.98, 1.1}[trial%4]
+		in := randomInstance(r, 3+r.IntN(6), 20+r.IntN(60), fill, trial%5 == 4)
+		m := in.model()
+		m.policy.Limit[0].Hard, m.policy.Prefer = true, firstNodes(r.IntN(3))
+		m.s.Stoppable, m.slowest, m.forgets = trial%3 > 0, r.IntN(15), float64(r.IntN(3))/20
+		m.r, m.skips = rand.New(rand.NewPCG(uint64(trial), 0)), func(pluginapi.Move) bool { return r.IntN(5) == 0 }
+		m.watch = func(_ uint32, n int) { require.LessOrEqual(t, in.fills(m.s.Owners)[n], 1.0, trial) }
+		require.True(t, m.settle(2000), trial)
+		if m.s.Stoppable {
+			require.LessOrEqual(t, slices.Max(in.fills(m.s.Owners)), 1.06, trial)
+		}
+	}
+}
