@@ -47,7 +47,8 @@ threads, real clock or state between calls. [When a strategy fails](failures.md)
 	write("| Output | %d KiB, plus %d bytes per shard of the type and per shard to allocate; at most %d MiB. "+
 		"Configure and describe: %[1]d KiB | Verdict ´output´ |\n", outputBase>>10, outputPerShard, maxOutput>>20)
 	write("| Terms of a policy | %d terms in %d KiB, plus for each 8 bytes per node and a bit per shard; "+
-		"at most %d MiB | Verdict ´output´ |\n", pluginapi.MaxTerms, outputBase>>10, maxOutput>>20)
+		"%d more bytes per shard for spreads; at most %d MiB | Verdict ´output´ |\n", pluginapi.MaxTerms,
+		outputBase>>10, groupsPerShard, maxOutput>>20)
 	write("| Memo | %d KiB, by which the output of a rebalance may be longer | Verdict ´output´ |\n",
 		pluginapi.MaxMemo>>10)
 	write(`| Moves | ´limits.moves´ | Truncated; verdict ´output´ if there are more moves than shards |

@@ -57,10 +57,13 @@ func (s *Strategy) nativeTerms(snap *pluginapi.Snapshot) (terms *pluginapi.Terms
 	return readTerms(snap, pluginapi.AppendTerms(nil, &t))
 }
 
+// groupsPerShard is the size of the groups of four spreads, in bytes.
+const groupsPerShard = 16
+
 // mostTermsOutput is the longest output of drover_terms, in bytes.
 func mostTermsOutput(snap *pluginapi.Snapshot) uint32 {
 	each := 8*int64(len(snap.Nodes)) + int64(len(snap.Owners))/8
-	return uint32(min(outputBase+pluginapi.MaxTerms*each, maxOutput))
+	return uint32(min(outputBase+pluginapi.MaxTerms*each+groupsPerShard*int64(len(snap.Owners)), maxOutput))
 }
 
 func readTerms(snap *pluginapi.Snapshot, out []byte) (*pluginapi.Terms, error) {

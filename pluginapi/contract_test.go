@@ -120,6 +120,7 @@ func normal(s pluginapi.Snapshot) string {
 	text := fmt.Sprintf("%s %d %d %d %d cand%v own%v busy%v wait%v pin%v sb%v/%t load%v config%x", s.Type, s.Revision, s.Now, s.Seed,
 		s.MaxMoves, s.Candidates, s.Owners, s.Busy, s.Waiting, s.Pinned, s.Standby, s.Standby == nil, s.Load, []byte(s.Config))
 	text += fmt.Sprintf(" second%v/%t joining%v memo%x", s.Standby2, s.Standby2 == nil, s.Joining, s.Memo)
+	text += fmt.Sprintf(" stoppable %t %d", s.Stoppable, s.MaxShards)
 	for _, n := range s.Nodes {
 		bits := []uint64{}
 		for _, f := range append(slices.Clone(n.Coord.Vec), n.Coord.Error, n.Coord.Adjustment, n.Coord.Height) {
@@ -159,7 +160,7 @@ func full() []byte {
 			RateFast: []uint32{11, 12}, RateSlow: []uint32{13, 14}, Work: []uint32{15, 16}, Age: []uint32{17, 18},
 			Metrics: []pluginapi.ShardMetric{{Name: "sent", Values: []uint32{19, 20}}},
 		},
-		Config: pluginapi.Config{0xa0}, Memo: []byte{1},
+		Config: pluginapi.Config{0xa0}, Memo: []byte{1}, Stoppable: true, MaxShards: 300,
 	}
 	return pluginapi.AppendInput(nil, pluginapi.OpAllocate, &s, []uint32{1})
 }
@@ -226,7 +227,8 @@ func TestMutationsAreRefused(t *testing.T) {
 			assert.Error(t, err, "decoder")
 		})
 	}
-	optional := []any{"waiting", "pinned", "standby", "standby2", "joining", "load", "config", "memo"}
+	optional := []any{"waiting", "pinned", "standby", "standby2", "joining", "load", "config", "memo",
+		"stoppable", "max_shards"}
 	for key := range generic(t, full()).(map[any]any) {
 		if !slices.Contains(optional, key) {
 			mutate(fmt.Sprintf("without %v", key), func(m map[any]any) { delete(m, key) })

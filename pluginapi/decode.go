@@ -117,6 +117,10 @@ func (d *inputDecoder) field(key string) (err error) {
 		err = d.shardLoads(&s.Load)
 	case "memo":
 		s.Memo, err = d.memo()
+	case "stoppable":
+		s.Stoppable, err = d.boolean()
+	case "max_shards":
+		s.MaxShards, err = d.uint()
 	case "seed":
 		d.got |= 1 << 4
 		s.Seed, err = d.uint()

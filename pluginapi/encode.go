@@ -10,7 +10,7 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	n := uint64(11)
 	for _, there := range [...]bool{
 		op == OpAllocate, len(s.Waiting) > 0, len(s.Pinned) > 0, s.Standby != nil, s.Load.any(), s.Config != nil,
-		len(s.Joining) > 0, s.Standby2 != nil, len(s.Memo) > 0,
+		len(s.Joining) > 0, s.Standby2 != nil, len(s.Memo) > 0, s.Stoppable, s.MaxShards > 0,
 	} {
 		if there {
 			n++
@@ -69,9 +69,15 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	if s.Standby2 != nil {
 		dst = appendColumn(appendText(dst, "standby2"), s.Standby2, len(s.Nodes))
 	}
+	if s.Stoppable {
+		dst = append(appendText(dst, "stoppable"), simpleTrue)
+	}
 	dst = appendHead(appendText(dst, "candidates"), majorArray, uint64(len(s.Candidates)))
 	for _, c := range s.Candidates {
 		dst = appendUint(dst, uint64(c))
+	}
+	if s.MaxShards > 0 {
+		dst = appendUint(appendText(dst, "max_shards"), s.MaxShards)
 	}
 	return dst
 }

@@ -40,7 +40,7 @@ func DecodeTerms(data []byte, s *Snapshot) (*Terms, error) {
 }
 
 func (r *outputReader) term(s *Snapshot) (t Term, err error) {
-	selective := false
+	selective, grouped := false, false
 	err = r.fields(r.few(func(key string) (err error) {
 		switch key {
 		case "kind":
@@ -53,6 +53,11 @@ func (r *outputReader) term(s *Snapshot) (t Term, err error) {
 			t.Of, err = r.text()
 		case "percent":
 			t.Percent, err = r.uint()
+		case "hard":
+			t.Hard, err = r.boolean()
+		case "groups":
+			grouped = true
+			t.Groups, err = r.uint32s()
 		case "nodes":
 			t.Nodes, err = r.uint64s()
 		case "shards":
@@ -72,6 +77,8 @@ func (r *outputReader) term(s *Snapshot) (t Term, err error) {
 		return t, r.fail("want a figure for each of " + strconv.Itoa(len(s.Nodes)) + " nodes")
 	case selective && len(t.Shards) != (len(s.Owners)+7)/8:
 		return t, r.fail("want a bit for each of " + strconv.Itoa(len(s.Owners)) + " shards")
+	case grouped && len(t.Groups) != len(s.Owners):
+		return t, r.fail("want a group for each of " + strconv.Itoa(len(s.Owners)) + " shards")
 	}
 	return t, nil
 }

@@ -15,6 +15,8 @@ var (
 	someTerms    = pluginapi.Terms{Priced: true, Budget: 1 << 40, Tolerance: 7, List: []pluginapi.Term{
 		{Kind: pluginapi.TermRequire, Name: "eu", Nodes: []uint64{0, 1}, Shards: []byte{2, 1}},
 		{Kind: pluginapi.TermLimit, Of: "players", Nodes: []uint64{1 << 63, 0}},
+		{Kind: pluginapi.TermLimit, Of: "heap", Hard: true, Nodes: []uint64{5, 6}},
+		{Kind: pluginapi.TermSpread, Groups: []uint32{0, 0, 1, 1, 2, 2, 3, 3, 1 << 31}, Nodes: []uint64{7, 7}},
 		{Kind: pluginapi.TermShare, Percent: 5, Nodes: []uint64{1, 0}},
 	}}
 )
@@ -32,7 +34,7 @@ func TestTermsRoundTrip(t *testing.T) {
 func TestTermsMayGrow(t *testing.T) {
 	nodes := cbor.Tag{Number: 71, Content: make([]byte, 16)}
 	data, err := cbor.Marshal(map[string]any{
-		"later": []int{1}, "terms": []any{map[string]any{"kind": "later", "nodes": nodes, "groups": []int{1, 2}}},
+		"later": []int{1}, "terms": []any{map[string]any{"kind": "later", "nodes": nodes, "sets": []int{1, 2}}},
 	})
 	require.NoError(t, err)
 	got, err := pluginapi.DecodeTerms(data, termsCluster)
@@ -45,6 +47,7 @@ func TestBadTermsAreRefused(t *testing.T) {
 		"want a kind":      {{Nodes: []uint64{0, 0}}},
 		"each of 2 nodes":  {{Kind: pluginapi.TermPrefer, Nodes: []uint64{0}}},
 		"each of 9 shards": {{Kind: pluginapi.TermPrefer, Nodes: []uint64{0, 0}, Shards: []byte{}}},
+		"want a group for": {{Kind: pluginapi.TermSpread, Nodes: []uint64{0, 0}, Groups: []uint32{1}}},
 		"at most 64 terms": slices.Repeat(someTerms.List[:1], pluginapi.MaxTerms+1),
 	} {
 		_, err := pluginapi.DecodeTerms(pluginapi.AppendTerms(nil, &pluginapi.Terms{List: list}), termsCluster)

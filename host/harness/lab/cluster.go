@@ -73,6 +73,7 @@ func copyOf(s *pluginapi.Snapshot) pluginapi.Snapshot {
 			Work: slices.Clone(s.Load.Work), Age: slices.Clone(s.Load.Age),
 			Metrics: mapMetrics(s.Load.Metrics, slices.Clone)},
 		MaxMoves: s.MaxMoves, Config: s.Config, Memo: slices.Clone(s.Memo),
+		Stoppable: s.Stoppable, MaxShards: s.MaxShards,
 	}
 }
 
@@ -98,6 +99,19 @@ func (c *Cluster) Snapshot() (*pluginapi.Snapshot, error) {
 // Memo sets what the strategy remembers from its last rebalance. After and Simulate carry it from call to call.
 func (c *Cluster) Memo(memo []byte) *Cluster {
 	c.s.Memo = slices.Clone(memo)
+	return c
+}
+
+// Stoppable says that the shards have no state, as those of workers. In a simulation, a move to no node then leaves
+// one without an owner until the strategy allocates it. Such a cluster cannot have standbys.
+func (c *Cluster) Stoppable() *Cluster {
+	c.s.Stoppable = true
+	return c
+}
+
+// MaxShards tells the strategy the most shards that a node gets. A simulation does not enforce it.
+func (c *Cluster) MaxShards(n uint64) *Cluster {
+	c.s.MaxShards = n
 	return c
 }
 

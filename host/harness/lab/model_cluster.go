@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/droverhq/drover/internal/placement/coordinator"
@@ -19,6 +20,9 @@ const initialAge = 3600
 func (p *modelRun) build() (err error) {
 	first := p.worlds[0]
 	c := first.c
+	if c.s.Stoppable && len(c.standbys()) > 0 {
+		return errors.New("shards with standbys are not stoppable: leave out one of the two")
+	}
 	required, preferred := c.rules.Texts()
 	cluster := model.Spec{Require: required, CopyBudget: first.o.CopyBudget, Seed: c.s.Seed}
 	for i, n := range c.s.Nodes {
@@ -86,8 +90,12 @@ func (w *world) typeSpec(name sharding.TypeName) model.TypeSpec {
 	s := &w.c.s
 	t := model.TypeSpec{Name: name, Standbys: len(w.c.standbys()), Load: w.meter.reported}
 	t.Proxy = t.Load.Bytes == nil && t.Load.Metric(pluginapi.MetricConnections) != nil
+	t.Like = &protocol.RegionInfo{Place: "eager", Persistence: protocol.PersistEmbedded}
 	if w.onDemand {
-		t.Like = &protocol.RegionInfo{Place: "on_demand", Persistence: protocol.PersistEmbedded}
+		t.Like.Place = "on_demand"
+	}
+	if s.Stoppable {
+		t.Like.Persistence, t.Proxy = "", false
 	}
 	t.Replicas, t.Load.Age = make([][]sharding.NodeID, len(s.Owners)), make([]uint32, len(s.Owners))
 	if s.MaxMoves < uint64(min(len(s.Owners), coordinator.HomesPerQuestion)) {

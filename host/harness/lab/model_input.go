@@ -45,7 +45,7 @@ func (p *modelRun) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswer
 	w.c.remember(a)
 	w.run.Memo = w.run.Memo || len(a.Memo) > 0
 	w.meter.answered(a)
-	if w.o.countReturns {
+	if w.o.countReturns && !in.Stoppable {
 		p.noteReturns(a)
 	}
 	if p.judge != nil && i == 0 {
@@ -78,7 +78,7 @@ func (p *modelRun) noteReturns(a *Answer) {
 func (p *modelRun) describe(w *world, in *pluginapi.Snapshot) {
 	s, load, has := &w.c.s, &in.Load, &w.meter.reported
 	in.Type, in.Now, in.Revision, in.Seed, in.Config, in.Memo = s.Type, s.Now, s.Revision, s.Seed, s.Config, s.Memo
-	in.MaxMoves = min(in.MaxMoves, s.MaxMoves)
+	in.MaxMoves, in.Stoppable, in.MaxShards = min(in.MaxMoves, s.MaxMoves), s.Stoppable, s.MaxShards
 	n := len(in.Owners)
 	load.Entities, load.Rate = column(load.Entities, has.Entities, n), column(load.Rate, has.Rate, n)
 	load.RateFast, load.RateSlow = column(load.RateFast, has.RateFast, n), column(load.RateSlow, has.RateSlow, n)

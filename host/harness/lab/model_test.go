@@ -58,3 +58,36 @@ func TestFullDiskFollowsItsShards(t *testing.T) {
 	assert.Equal(t, pluginapi.Known(250), s.rebalanced[0].Nodes[1].Load.Disk)
 	assert.Equal(t, pluginapi.Known(51e9), s.rebalanced[1].Nodes[0].Load.DiskFree)
 }
+
+// releasing stops shard 0 in its first plan, and declines it until it has rebalanced once more.
+type releasing struct{}
+
+func (releasing) Rebalance(s *pluginapi.Snapshot) (plan pluginapi.Plan, _ error) {
+	if len(s.Memo) == 0 && s.MaxShards == 7 {
+		plan.Moves = []pluginapi.Move{{Shard: 0, Target: pluginapi.NoTarget}}
+	}
+	plan.Memo = append(slices.Clone(s.Memo), 0)
+	return plan, nil
+}
+
+func (releasing) Allocate(s *pluginapi.Snapshot, _ []uint32) (pluginapi.Homes, error) {
+	if len(s.Memo) < 2 {
+		return pluginapi.Homes{Nodes: []int{pluginapi.NoTarget}}, nil
+	}
+	return pluginapi.Homes{Nodes: []int{1}}, nil
+}
+
+func TestOnlyAStoppableShardWaitsWithoutAnOwner(t *testing.T) {
+	s := lab.Native("releasing", releasing{})
+	owner := func(c *lab.Cluster, rounds int) string {
+		run, err := lab.Simulate(t.Context(), s, c.MaxShards(7), lab.Options{Rounds: rounds})
+		require.NoError(t, err)
+		return run.End.Owner(0)
+	}
+	assert.Equal(t, "a", owner(lab.NewCluster(2, 2).Even(), 1))
+	assert.Empty(t, owner(lab.NewCluster(2, 2).Even().Stoppable(), 1))
+	assert.Equal(t, "b", owner(lab.NewCluster(2, 2).Even().Stoppable(), 4))
+
+	_, err := lab.Simulate(t.Context(), s, lab.NewCluster(2, 2).Even().Stoppable().Standby(""), lab.Options{Rounds: 1})
+	assert.ErrorContains(t, err, "not stoppable")
+}

@@ -77,6 +77,12 @@ func (c *Cluster) MarshalJSON() ([]byte, error) {
 	if len(s.Memo) > 0 {
 		m["memo"] = hex.EncodeToString(s.Memo)
 	}
+	if s.Stoppable {
+		m["stoppable"] = true
+	}
+	if s.MaxShards > 0 {
+		m["max_shards"] = s.MaxShards
+	}
 	if len(s.Waiting) > 0 {
 		m["waiting"] = s.Waiting
 	}

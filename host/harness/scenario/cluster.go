@@ -16,7 +16,7 @@ import (
 
 // inputKeys are those of an input of `drover strategy run` (docs/strategies/scenarios.md), which mean the same here.
 var inputKeys = []string{"nodes", "candidates", "owners", "busy", "waiting", "pinned", "standby", "standby2", "joining",
-	"load", "limits", "config", "type", "revision", "now", "seed", "memo"}
+	"load", "limits", "config", "type", "revision", "now", "seed", "memo", "stoppable", "max_shards"}
 
 // clusterKeys are all that say what the cluster is.
 var clusterKeys = slices.Concat(inputKeys, []string{"first", "counts", "shards", "all_on", "even", "random",

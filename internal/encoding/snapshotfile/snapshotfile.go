@@ -175,7 +175,8 @@ func keys(path string, m map[string]any, known ...string) error {
 // The keys of an input and of a node.
 var (
 	inputKeys = []string{"v", "op", "type", "revision", "now", "seed", "nodes", "candidates", "owners", "busy",
-		"waiting", "pinned", "standby", "standby2", "joining", "load", "limits", "config", "shards", "memo"}
+		"waiting", "pinned", "standby", "standby2", "joining", "load", "limits", "config", "shards", "memo",
+		"stoppable", "max_shards"}
 	nodeKeys = []string{"name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags",
 		"coord", "load"}
 	loadKeys = []string{"cpu", "mem", "entities", "rate", "depth", "disk", "diskfree", "read", "write", "shards",
@@ -232,7 +233,7 @@ func (p *parser) input(m map[string]any) error {
 	for _, f := range []struct {
 		key string
 		dst *uint64
-	}{{"revision", &s.Revision}, {"now", &s.Now}, {"seed", &s.Seed}} {
+	}{{"revision", &s.Revision}, {"now", &s.Now}, {"seed", &s.Seed}, {"max_shards", &s.MaxShards}} {
 		if v, found := m[f.key]; found {
 			if text, is := v.(string); is && f.key == "seed" { // TOML's integers cover only half of the seeds
 				if seed, err := strconv.ParseUint(text, 10, 64); err == nil {
@@ -279,6 +280,13 @@ func (p *parser) input(m map[string]any) error {
 		{"limits", p.limits},
 		{"config", p.config},
 		{"memo", p.memo},
+		{"stoppable", func(v any) error {
+			s.Stoppable = v == true
+			if !s.Stoppable && v != false {
+				return fault("stoppable", "want true or false")
+			}
+			return nil
+		}},
 	} {
 		if v, found := m[step.key]; found {
 			if err := step.read(v); err != nil {

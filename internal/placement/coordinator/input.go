@@ -18,6 +18,10 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 		Type: string(t.Name()), Revision: s.Revision().Index, Now: uint64(max(s.Now(), 0)),
 		Owners: make([]uint32, t.NumShards()), Config: t.StrategySpec().Config,
 	}
+	in.Stoppable = t.HasWorkers()
+	if t.HasWorkers() && t.WorkerSettings().MaxShards < t.NumShards() {
+		in.MaxShards = uint64(t.WorkerSettings().MaxShards)
+	}
 	index := make([]uint32, s.NumSlots()) // node index by slot
 	current := make([]bool, s.NumSlots()) // slot is the newest of its name
 	for i := range index {

@@ -179,7 +179,8 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 			}
 		}
 		// The host skips such a move of stored state, but it would restart a shard that is in memory.
-		if to := reply.Homes.Nodes[k]; to != pluginapi.NoTarget && j.input.Nodes[to].Name == j.released[shard] {
+		to := reply.Homes.Nodes[k]
+		if to != pluginapi.NoTarget && j.input.Nodes[to].Name == j.released[shard] && !j.input.Stoppable {
 			owner := sharding.NodeID(j.released[shard])
 			j.Moved(model.Move{Shard: shard, From: owner, To: owner, Chosen: true, Optional: true})
 		}
@@ -203,6 +204,9 @@ func (j *Judge) Moved(mv model.Move) {
 		j.closeMoves()
 	}
 	j.idle = false
+	if j.completeRelease(mv) {
+		return
+	}
 	if mv.Chosen {
 		j.moves = append(j.moves, mv)
 	} else if !mv.Standby {
@@ -393,3 +397,15 @@ func reasonText(reason string) string {
 }
 
 func count(n int, noun string) string { return scheduler.Count(n, noun) }
+
+// completeRelease reports whether an allocation ends a move to no node, and makes the two one move.
+func (j *Judge) completeRelease(mv model.Move) bool {
+	for k := len(j.moves) - 1; k >= 0 && mv.From == "" && !mv.Standby && j.input != nil && j.input.Stoppable; k-- {
+		if last := &j.moves[k]; last.Shard == mv.Shard {
+			released := last.To == ""
+			last.To = cmp.Or(last.To, mv.To)
+			return released
+		}
+	}
+	return false
+}

@@ -14,7 +14,7 @@ import (
 )
 
 // notColumns are the fields of a Snapshot that describe the call, the nodes or moves in progress, and not each shard.
-const notColumns = "Type Revision Now Seed Candidates Busy Joining MaxMoves Fuel Config Memo"
+const notColumns = "Type Revision Now Seed Candidates Busy Joining MaxMoves Fuel Config Memo Stoppable MaxShards"
 
 // inputLists are the functions that go through a part of a strategy's input field by field, each with the fields that
 // it leaves out on purpose.

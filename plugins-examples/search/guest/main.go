@@ -6,6 +6,7 @@ package main
 
 import (
 	"errors"
+	"strconv"
 	"unsafe"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -87,7 +88,14 @@ func read(s *pluginapi.Snapshot) error {
 		case pluginapi.TermRequire:
 			p.Require = append(p.Require, policy.Rule{Shards: only, Nodes: matches, Name: t.Name})
 		case pluginapi.TermLimit:
-			p.Limit = append(p.Limit, policy.Limit{Of: t.Of, Shards: only, Most: figure, Name: t.Name})
+			p.Limit = append(p.Limit, policy.Limit{Of: t.Of, Shards: only, Most: figure, Name: t.Name, Hard: t.Hard})
+		case pluginapi.TermSpread:
+			spread, groups := policy.Spread{Shards: only, Name: t.Name}, t.Groups
+			spread.By = func(n *pluginapi.Node) string { return strconv.FormatUint(figure(n), 16) }
+			if groups != nil {
+				spread.Group = func(shard uint32) uint32 { return groups[shard] }
+			}
+			p.Spread = append(p.Spread, spread)
 		case pluginapi.TermPrefer:
 			p.Prefer = append(p.Prefer, policy.Rule{Shards: only, Nodes: matches, Name: t.Name})
 		case pluginapi.TermBalance:
