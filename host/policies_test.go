@@ -32,6 +32,7 @@ func policyInput(r *rand.Rand) (*pluginapi.Snapshot, []uint32) {
 	if r.IntN(4) > 0 {
 		answers.AddState(r, s)
 	}
+	s.Stoppable, s.MaxShards = r.IntN(2) == 0, uint64(r.IntN(2)*r.IntN(len(s.Owners)+1))
 	for n := range s.Nodes {
 		s.Nodes[n].Roles = [][]string{nil, nil, {"spot"}, {"canary"}, {"no-gpu"}, {"himem", "spot"}}[r.IntN(6)]
 		s.Nodes[n].Weight = []uint64{s.Nodes[n].Weight, 100, 100, 0}[r.IntN(4)]

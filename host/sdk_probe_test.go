@@ -186,6 +186,12 @@ func TestSDKsSayWhatPluginapiSays(t *testing.T) {
 				}
 				same(s)
 			}
+			workers := cluster(3, 5)
+			workers.Stoppable, workers.MaxShards = true, 300 // a probe then remembers that number
+			plan, err := pluginapi.DecodePlan(g.ask("drover_rebalance",
+				pluginapi.AppendInput(nil, pluginapi.OpRebalance, workers, nil)))
+			require.NoError(t, err)
+			require.Equal(t, []byte{44, 1, 0, 0, 0, 0, 0, 0}, plan.Memo)
 			placesStandbys(t, g)
 			for _, n := range []int{0, 23, 24, 255, 256, 65535, 65536} {
 				s := cluster(3, n)

@@ -343,7 +343,7 @@ const loadOrder: StaticArray<u8> = [0, 1, 17, 5, 3, 7, 13, 10, 20, 4, 8, 9, 18, 
 const nodeOrder: StaticArray<u8> = [1, 10, 0, 8, 7, 9, 4, 3, 6, 5, 2];
 const nodeKeys: StaticArray<string> = ["name", "addr", "incarnation", "state", "roles", "version", "weight", "zone", "tags", "coord", "load"];
 const keys: StaticArray<string> = ["v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting",
-  "pinned", "standby", "load", "config", "standby2", "joining", "memo"];
+  "pinned", "standby", "load", "config", "standby2", "joining", "memo", "stoppable", "max_shards"];
 
 // What nodes share until they have their own, because each allocation costs fuel and memory.
 const noText = new Text(), noColumn = new Column(), noTexts: Text[] = [];
@@ -590,6 +590,8 @@ export class Snapshot {
   maxMoves: u64 = 0; // most moves that the host will take
   config: Config = new Config();
   memo: ArrayBuffer = new ArrayBuffer(0); // the last Plan.memo; empty at first, and after a swap or an election
+  stoppable: bool = false; // a move to no node stops a shard, which may then wait for an owner without loss
+  maxShards: u64 = 0; // most shards that the host gives one node; 0: no such limit
   shards: Column = new Column(); // of allocate: those that need a home
 
   // metric returns each shard's figure for a metric; NONE is unknown, which is not the same as 0. there is false if the
@@ -699,6 +701,11 @@ export class Snapshot {
         memory.copy(changetype<usize>(this.memo), memo.at, memo.len);
         break;
       }
+      case 20:
+        this.stoppable = r.take(TRUE);
+        if (!this.stoppable && !r.take(FALSE)) r.fail("want true or false");
+        break;
+      case 21: this.maxShards = r.uint(); break;
       default: r.skip();
     }
   }
@@ -1109,6 +1116,12 @@ export class Writer {
   flag(key: string, set: bool): void {
     this.text(key);
     this.byte(set ? TRUE : FALSE);
+  }
+
+  uint32s(key: string, numbers: Uint32Array): void {
+    this.text(key);
+    this.head(TAG, 70);
+    this.bytes(numbers.buffer);
   }
 
   uint64s(key: string, numbers: Uint64Array): void {

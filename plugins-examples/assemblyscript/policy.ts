@@ -24,6 +24,15 @@ export class Limit {
   shards: ((shard: u32) => bool) | null = null; // those that count; by default all
   most: ((node: Node) => u64) | null = null;
   name: string = ""; // optional; it appears in reasons
+  hard: bool = false; // a shard waits without an owner, rather than take a node over the limit
+}
+
+// Divides each group of shards over failure domains, such as zones, racks or nodes.
+export class Spread {
+  group: ((shard: u32) => u32) | null = null; // any number; by default, all shards are one group
+  by: ((node: Node) => Text) | null = null; // the domain; by default, the node's name
+  shards: ((shard: u32) => bool) | null = null; // those that count; by default all
+  name: string = ""; // optional; it appears in reasons
 }
 
 // The nodes for some shards.
@@ -39,11 +48,12 @@ export class Share {
   nodes: ((node: Node) => bool) | null = null;
 }
 
-// Every field is optional. require outranks limit, which outranks prefer, which outranks balance.
+// Every field is optional. require, limit, spread, prefer and balance are in order of rank.
 export class Policy {
   name: string = "";
   require: Rule[] = []; // binds every owner; refused for a type with standbys
   limit: Limit[] = []; // the most important first
+  spread: Spread[] = []; // the most important first
   prefer: Rule[] = []; // the most important first
   balance: Load[] = []; // by default, the shards
   share: Share[] = [];
@@ -96,6 +106,9 @@ function validate(p: Policy): string | null {
   const loads = max(max(p.balance.length, p.limit.length), p.share.length);
   if (loads > MAX_LOADS || max(p.require.length, p.prefer.length) > MAX_RULES) {
     return "policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind";
+  }
+  if (p.spread.length > MAX_LOADS || p.spread.length + p.prefer.length > MAX_RULES) {
+    return "policy: want at most 4 spreads, and at most 14 spreads and preferences together";
   }
   const incomplete = p.balance.some((l: Load): bool => l.load == "") || p.share.some((s: Share): bool => !s.nodes) ||
     p.limit.some((l: Limit): bool => l.load == "" || !l.most) ||
@@ -162,9 +175,11 @@ export function drover_terms(at: usize, len: u32): u64 {
   w.number("budget", p.budget);
   w.number("tolerance", p.tolerance);
   w.flag("priced", p.price !== null);
-  w.list("terms", p.require.length + p.limit.length + p.prefer.length + p.balance.length + p.share.length);
+  const rules = p.require.length + p.spread.length + p.prefer.length;
+  w.list("terms", rules + p.limit.length + p.balance.length + p.share.length);
   p.require.forEach((r: Rule): void => write("require", r.name, "", 0, r.shards, r.nodes, null));
-  p.limit.forEach((l: Limit): void => write("limit", l.name, l.load, 0, l.shards, null, l.most));
+  p.limit.forEach((l: Limit): void => write("limit", l.name, l.load, 0, l.shards, null, l.most, l.hard));
+  p.spread.forEach((d: Spread): void => write("spread", d.name, "", 0, d.shards, null, null, false, d));
   p.prefer.forEach((r: Rule): void => write("prefer", r.name, "", 0, r.shards, r.nodes, null));
   p.balance.forEach((l: Load): void => write("balance", "", l.load, 0, null, null, l.capacity));
   p.share.forEach((s: Share): void => write("share", "", "", s.percent, null, s.nodes, null));
@@ -176,17 +191,35 @@ export function drover_price(shard: u32, to: u32): u64 {
   return price ? price(snapshot!, shard, to) : 1;
 }
 
-// write evaluates one term. Without matches or figure, a node's figure is its weight.
+// domainOf returns the 64-bit FNV-1a hash of a node's domain.
+function domainOf(spread: Spread, node: Node): u64 {
+  const by = spread.by, text = by ? by(node) : node.name;
+  let hash: u64 = 0xcbf29ce484222325;
+  for (let i: u32 = 0; i < text.len; i++) hash = (hash ^ <u64>load<u8>(text.at + i)) * 0x100000001b3;
+  return hash;
+}
+
+// write evaluates one term. Without matches, figure or spread, a node's figure is its weight.
 function write(
   kind: string, name: string, subject: string, percent: u64, only: ((shard: u32) => bool) | null,
-  matches: ((node: Node) => bool) | null, figure: ((node: Node) => u64) | null,
+  matches: ((node: Node) => bool) | null, figure: ((node: Node) => u64) | null, hard: bool = false,
+  spread: Spread | null = null,
 ): void {
-  const s = snapshot!, w = output!, figures = new Uint64Array(s.nodes.length), allNodes = kind == "require";
+  const s = snapshot!, w = output!, figures = new Uint64Array(s.nodes.length), allNodes = kind == "require" || hard;
   for (let k = 0, count = allNodes ? s.nodes.length : s.candidates.length; k < count; k++) {
     const n = allNodes ? k : <i32>s.candidates[k], node = s.nodes[n];
     figures[n] = matches ? u64(matches(node)) : figure ? figure(node) : max<u64>(node.weight, 1);
+    if (spread) figures[n] = domainOf(spread, node);
   }
-  w.map(only ? 6 : 5);
+  let group: ((shard: u32) => u32) | null = null;
+  if (spread) group = spread.group;
+  w.map(5 + i32(only !== null) + i32(hard) + i32(group !== null));
+  if (hard) w.flag("hard", true);
+  if (group) {
+    const groups = new Uint32Array(s.owners.count);
+    for (let shard = 0; shard < groups.length; shard++) groups[shard] = group(shard);
+    w.uint32s("groups", groups);
+  }
   w.text("kind");
   w.text(kind);
   w.text("name");

@@ -15,6 +15,8 @@ static int in_z1(const drover_node *n) { return drover_is(n->zone, "z1"); }
 static int lowest(u32 shard) { return shard < 3; }
 static int eighth(u32 shard) { return shard % 8 == 7; }
 static int fourth(u32 shard) { return shard % 4 == 0; }
+static int zeroth(u32 shard) { return shard % 8 == 0; }
+static u32 triple(u32 shard) { return shard / 3; }
 
 static int in_eu(const drover_node *node) {
 	drover_text tag;
@@ -74,6 +76,10 @@ static void strategy_policy(drover_policy *p) {
 	}
 	if (drover_is(name, "video")) b[0] = (drover_balance){"cpu_us", gpus}, b[1].of = "heap_kb";
 	if (drover_is(name, "retire")) p->prefer[0].nodes = on_demand, p->price = across, p->budget = 10;
+	if (drover_is(name, "hard")) b[0].of = "tick_us", l[0] = (drover_limit){"players", players, 0, "seats", 1};
+	if (drover_is(name, "spread")) {
+		p->spread[0] = (drover_spread){triple, drover_zone, 0, "zones"}, p->spread[1].shards = zeroth;
+	}
 	if (drover_is(name, "misspelt")) b[0].of = "#requests";
 	if (drover_is(name, "tiers")) {
 		p->require[0].nodes = has_gpu, p->prefer[0].nodes = on_demand, p->prefer[1].nodes = in_z1;

@@ -1,5 +1,5 @@
 // The policies of internal/testkit/policies, in AssemblyScript.
-import { Node, Snapshot, UNKNOWN } from "./drover";
+import { Node, Snapshot, Text, UNKNOWN } from "./drover";
 import { BYTES, Policy, SHARDS, Settings, TRAFFIC, registerPolicy } from "./policy";
 export {
   drover_abi_v1, drover_allocate, drover_buffer, drover_configure, drover_describe, drover_goal, drover_rebalance,
@@ -76,6 +76,20 @@ function named(name: string, percent: u64): Policy {
   }
   if (name == "video") return { balance: [{ load: "cpu_us", capacity: gpus }, { load: "heap_kb" }] };
   if (name == "retire") return { prefer: [{ nodes: onDemand }], price: across, budget: 10 };
+  if (name == "hard") {
+    return {
+      balance: [{ load: "tick_us" }],
+      limit: [{ load: "players", most: (n: Node): u64 => 120 * n.weight, name: "seats", hard: true }],
+    };
+  }
+  if (name == "spread") {
+    return {
+      spread: [
+        { group: (s: u32): u32 => s / 3, by: (n: Node): Text => n.zone, name: "zones" },
+        { shards: (s: u32): bool => s % 8 == 0 },
+      ],
+    };
+  }
   if (name == "misspelt") return { balance: [{ load: "#requests" }] };
   if (name != "tiers") return new Policy();
   return {

@@ -20,6 +20,7 @@ static const char *strategy_allocate(const drover_snapshot *s, u32 *homes) {
 
 static const char *strategy_rebalance(const drover_snapshot *s, drover_plan *plan) {
 	drover_remember(plan, s->memo.at, s->memo.len);
+	if (s->stoppable) drover_remember(plan, &s->max_shards, 8);
 	u64 u;
 	int b;
 	drover_text text;

@@ -26,7 +26,8 @@ class Probe extends Strategy {
   }
 
   rebalance(s: Snapshot, plan: Plan): string | null {
-    plan.memo = s.memo;
+    plan.memo = s.stoppable ? new ArrayBuffer(8) : s.memo;
+    if (s.stoppable) store<u64>(changetype<usize>(plan.memo), s.maxShards);
     const u = s.config.uint("u", 7), b = s.config.bool("b", true), reason = s.config.text("größe", "default").toString();
     if (s.config.error !== null) return s.config.error;
     plan.reason = reason;

@@ -184,6 +184,10 @@ pub struct Snapshot<'a> {
     pub config: Config<'a>,
     /// See [`Plan::remember`](crate::Plan::remember). It is empty at first, and after a swap or an election.
     pub memo: &'a [u8],
+    /// A move to no node stops a shard, which may then wait for an owner without loss.
+    pub stoppable: bool,
+    /// Most shards that the host gives one node, or 0 for no such limit.
+    pub max_shards: u64,
     /// Of allocate: those that need a home.
     pub shards: Column<'a>,
 }
@@ -431,7 +435,7 @@ impl Keys {
 fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapshot<'a>, Error> {
     let names = &[
         "v", "op", "now", "busy", "seed", "type", "nodes", "limits", "owners", "revision", "candidates", "shards", "waiting", "pinned", "standby", "load",
-        "config", "standby2", "joining", "memo",
+        "config", "standby2", "joining", "memo", "stoppable", "max_shards",
     ];
     let mut keys = Keys::new(names);
     let none = Column::default();
@@ -462,6 +466,8 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
         max_moves: 0,
         config: Config(&[]),
         memo: &[],
+        stoppable: false,
+        max_shards: 0,
         shards: none,
     };
     let r = &mut Reader::new(input);
@@ -545,6 +551,10 @@ fn fields<'a>(input: &'a [u8], op: &str, at: &mut &'static str) -> Result<Snapsh
                 }
             }
             "memo" => s.memo = r.byte_string()?,
+            "stoppable" if r.take(TRUE) => s.stoppable = true,
+            "stoppable" if !r.take(FALSE) => return Err("want true or false"),
+            "stoppable" => {}
+            "max_shards" => s.max_shards = r.uint()?,
             "config" => s.config = Config(r.skip()?),
             _ => drop(r.skip()?),
         }

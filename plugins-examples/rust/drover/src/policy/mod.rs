@@ -24,7 +24,7 @@ type OfNode = Box<dyn Fn(&Node) -> u64>;
 type Shards = Option<Box<dyn Fn(u32) -> bool>>;
 type Price = Box<dyn Fn(&Snapshot, u32, u32) -> u64>;
 
-/// One rule, limit, load or share, with the keys of `drover_terms`.
+/// One rule, limit, spread, load or share, with the keys of `drover_terms`.
 struct Term {
     kind: &'static str,
     name: &'static str,
@@ -32,9 +32,11 @@ struct Term {
     percent: u64,
     shards: Shards,
     figure: OfNode,
+    hard: bool,
+    group: Option<Box<dyn Fn(u32) -> u32>>,
 }
 
-/// States where shards belong. `require` outranks `limit`, which outranks `prefer`, which outranks `balance`.
+/// States where shards belong. `require`, `limit`, `spread`, `prefer` and `balance` are in order of rank.
 #[derive(Default)]
 pub struct Policy {
     name: &'static str,
@@ -72,6 +74,30 @@ impl Policy {
         self.with("limit", of, 0, Some(Box::new(shards)), Box::new(most))
     }
 
+    /// Makes the limit before this call hard: a shard waits without an owner, rather than take a node over it.
+    pub fn hard(mut self) -> Self {
+        self.last("limit", "hard follows a limit").hard = true;
+        self
+    }
+
+    /// Divides the shards over failure domains, such as `|n| n.zone` or `|n| n.name`. An earlier spread matters more.
+    pub fn spread(self, by: impl for<'a> Fn(&Node<'a>) -> &'a str + 'static) -> Self {
+        self.with("spread", "", 0, None, domain(by))
+    }
+
+    /// Is [`Policy::spread`] where only some shards count.
+    pub fn spread_for(
+        self, shards: impl Fn(u32) -> bool + 'static, by: impl for<'a> Fn(&Node<'a>) -> &'a str + 'static,
+    ) -> Self {
+        self.with("spread", "", 0, Some(Box::new(shards)), domain(by))
+    }
+
+    /// Makes the spread before this call divide each group of shards on its own. A group is any number.
+    pub fn grouped(mut self, group: impl Fn(u32) -> u32 + 'static) -> Self {
+        self.last("spread", "grouped follows a spread").group = Some(Box::new(group));
+        self
+    }
+
     /// Names the nodes to use while they have room. An earlier preference matters more.
     pub fn prefer(self, nodes: impl Fn(&Node) -> bool + 'static) -> Self {
         self.with("prefer", "", 0, None, one_if(nodes))
@@ -82,7 +108,7 @@ impl Policy {
         self.with("prefer", "", 0, Some(Box::new(shards)), one_if(nodes))
     }
 
-    /// Names the rule or limit before this call, for the reasons of moves and waits.
+    /// Names the rule, limit or spread before this call, for the reasons of moves and waits.
     pub fn named(mut self, name: &'static str) -> Self {
         self.terms.last_mut().expect("named follows a rule or a limit").name = name;
         self
@@ -119,8 +145,12 @@ impl Policy {
     }
 
     fn with(mut self, kind: &'static str, of: &'static str, percent: u64, shards: Shards, figure: OfNode) -> Self {
-        self.terms.push(Term { kind, name: "", of, percent, shards, figure });
+        self.terms.push(Term { kind, name: "", of, percent, shards, figure, hard: false, group: None });
         self
+    }
+
+    fn last(&mut self, kind: &str, otherwise: &str) -> &mut Term {
+        self.terms.last_mut().filter(|t| t.kind == kind).expect(otherwise)
     }
 
     fn all(&self, kind: &'static str) -> impl Iterator<Item = &Term> {
@@ -131,6 +161,8 @@ impl Policy {
         let exceeds = |kinds: &[&'static str], most| kinds.iter().any(|kind| self.all(kind).count() > most);
         if exceeds(&["balance", "limit", "share"], MAX_LOADS) || exceeds(&["require", "prefer"], MAX_RULES) {
             Err("policy: want at most 4 loads, 4 limits, 4 shares and 14 rules of each kind")
+        } else if exceeds(&["spread"], MAX_LOADS) || self.all("spread").chain(self.all("prefer")).count() > MAX_RULES {
+            Err("policy: want at most 4 spreads, and at most 14 spreads and preferences together")
         } else if self.all("balance").chain(self.all("limit")).any(|t| t.of.is_empty()) {
             Err("policy: a load or a limit needs a name")
         } else if self.terms.iter().any(|t| t.of.starts_with('#') && ![SHARDS, TRAFFIC, BYTES].contains(&t.of)) {
@@ -143,6 +175,12 @@ impl Policy {
             Ok(())
         }
     }
+}
+
+/// Gives each node the 64-bit FNV-1a hash of its domain.
+fn domain(by: impl for<'a> Fn(&Node<'a>) -> &'a str + 'static) -> OfNode {
+    let step = |hash: u64, byte: u8| (hash ^ byte as u64).wrapping_mul(1099511628211);
+    Box::new(move |node| by(node).bytes().fold(14695981039346656037, step))
 }
 
 fn one_if(matches: impl Fn(&Node) -> bool + 'static) -> OfNode {

@@ -8,6 +8,7 @@ use crate::{
     Node, Snapshot,
 };
 
+const U32S: u64 = 70;
 const U64S: u64 = 71;
 
 /// What `drover_price` needs after `drover_terms` has returned.
@@ -35,15 +36,23 @@ fn write(p: &Policy, s: &Snapshot) -> Writer {
     w.flag("priced", p.price.is_some());
     w.text("terms");
     w.head(ARRAY, p.terms.len() as u64);
-    for t in ["require", "limit", "prefer", "balance", "share"].into_iter().flat_map(|kind| p.all(kind)) {
-        w.head(MAP, 5 + t.shards.is_some() as u64);
+    for t in ["require", "limit", "spread", "prefer", "balance", "share"].into_iter().flat_map(|kind| p.all(kind)) {
+        w.head(MAP, 5 + t.shards.is_some() as u64 + t.hard as u64 + t.group.is_some() as u64);
+        if t.hard {
+            w.flag("hard", true);
+        }
+        if let Some(group) = &t.group {
+            w.text("groups");
+            w.head(TAG, U32S);
+            w.bytes(groups(s, group));
+        }
         w.string("kind", t.kind);
         w.string("name", t.name);
         w.string("of", t.of);
         w.number("percent", t.percent);
         w.text("nodes");
         w.head(TAG, U64S);
-        w.bytes(figures(s, t.kind == "require", &t.figure));
+        w.bytes(figures(s, t.kind == "require" || t.hard, &t.figure));
         if let Some(only) = &t.shards {
             w.text("shards");
             w.bytes(selection(s, only));
@@ -60,6 +69,14 @@ fn figures(s: &Snapshot, all_nodes: bool, figure: &dyn Fn(&Node) -> u64) -> &'st
         (0..s.nodes.len()).for_each(set);
     } else {
         s.candidates.iter().for_each(|n| set(*n as usize));
+    }
+    bytes
+}
+
+fn groups(s: &Snapshot, group: &dyn Fn(u32) -> u32) -> &'static [u8] {
+    let bytes = filled(4 * s.shard_count(), 0u8);
+    for (shard, number) in bytes.chunks_exact_mut(4).enumerate() {
+        number.copy_from_slice(&group(shard as u32).to_le_bytes());
     }
     bytes
 }
