@@ -38,7 +38,11 @@ const (
 	RequireAbsent                        // it has none
 	RequirePresent                       // it has one
 	RequireNotFound                      // it exports no terms, and its goal has shown none on the hosts so far
+	RequireLimited                       // it has none, but a hard limit, which each leader has to read too
 )
 
 // Possible reports whether the strategy has a Require, or has not been read.
 func (s RequireStatus) Possible() bool { return s == RequireUnknown || s == RequirePresent }
+
+// MayBind reports whether the strategy has a Require or a hard limit, or has not been read.
+func (s RequireStatus) MayBind() bool { return s.Possible() || s == RequireLimited }

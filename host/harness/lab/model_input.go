@@ -27,7 +27,7 @@ func (p *modelRun) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswer
 		result := w.s.call(p.ctx, h, ask.Op, shown, ask.Shards, 0)
 		a, reply.Homes, reply.Plan = answer(result, ask.Op, in, ask.Shards), result.Homes, result.Plan
 		rules := w.s.rules(p.ctx, h, in)
-		if rules != nil && len(rules.Require) > 0 {
+		if rules != nil && rules.Bind() {
 			reply.Terms = rules
 		}
 	} else {

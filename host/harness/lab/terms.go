@@ -9,6 +9,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -45,12 +46,8 @@ func (s *Strategy) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Sn
 		if err != nil {
 			return nil
 		}
-		isOther := func(t pluginapi.Term) bool { return t.Kind != pluginapi.TermRequire }
-		if terms != nil {
-			terms.List = slices.DeleteFunc(terms.List, isOther)
-		}
-		if terms != nil && len(terms.List) > 0 {
-			return &scheduler.Terms{Status: protocol.RequirePresent, Require: terms.List}
+		if terms != nil && scheduler.TermsOf(terms.List).Bind() {
+			return scheduler.TermsOf(terms.List)
 		}
 		s.withoutRequire.Store(h, true)
 	}
@@ -70,7 +67,7 @@ func (p *modelRun) ReadTerms(ask coordinator.AskTerms) (coordinator.TermsAnswere
 	return reply, p.ctx.Err()
 }
 
-// obeysTerms returns a *RequireError if a decision breaks a Require. A pin is not the policy's choice.
+// obeysTerms returns a *RequireError if a decision breaks a Require or a hard limit. A pin is not the policy's choice.
 func (s *Strategy) obeysTerms(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot, shards []uint32,
 	r *host.Result) error {
 	if len(r.Plan.Moves)+len(r.Homes.Nodes) == 0 {
@@ -93,6 +90,10 @@ func (s *Strategy) obeysTerms(ctx context.Context, h *host.Strategy, in *plugina
 		if rule != "" && in.PinnedTo(m.Shard) != m.Target {
 			return &RequireError{m.Shard, in.Nodes[m.Target].Name, rule}
 		}
+	}
+	shard, node, limit := decision.HardLimits(rules.Limits, in).FirstExceeded(moves)
+	if limit != "" {
+		return &RequireError{shard, in.Nodes[node].Name, "the hard " + limit}
 	}
 	return nil
 }

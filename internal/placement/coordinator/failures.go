@@ -56,6 +56,8 @@ func (r *run) failedCalls(t *metadata.Type) []finding.Finding {
 	if r.scheduler.Rules().Status() == protocol.RequirePresent {
 		effect = "; so that its Require holds, it is rolled back only to a policy that is as strict, and shards " +
 			"stay in place: raise its limits or swap it"
+	} else if r.scheduler.Rules().Status() == protocol.RequireLimited {
+		effect = "; so that its hard limits hold, it is rolled back only to a policy that is as strict: fix or swap it"
 	}
 	return []finding.Finding{{Name: finding.FailedCall, Detail: metadata.Clip(r.failure.Failure.String()) + effect}}
 }

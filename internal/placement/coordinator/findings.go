@@ -87,7 +87,7 @@ func (m *Machine) monitorDecision(r *run, t *metadata.Type, c *scheduler.Call, r
 	} else if t.Owner(c.Shards[0]) == 0 { // the shards of a drain are served while they wait
 		w.Allocated(m.at, c.Input, c.Shards, reply.Homes)
 		for k, i := range c.Shards {
-			if reply.Homes.Nodes[k] == pluginapi.NoTarget && r.scheduler.Rules().Strands(c, i) {
+			if reply.Homes.Nodes[k] == pluginapi.NoTarget && r.scheduler.Excuses(c, i) {
 				w.Excuse(i)
 			}
 		}

@@ -225,7 +225,7 @@ func (m *Machine) propose(e *protocol.Entry, done func(Result)) {
 	m.writeUnder(e)
 	e.Term, e.Now = m.term, m.wall
 	e.Command = protocol.Command{Client: m.cfg.Self.Incarnation, Seq: m.commands}
-	inFlight := m.countInFlight(e)
+	inFlight, decided := m.countInFlight(e), m.expectOwners(e)
 	if inFlight != nil {
 		*inFlight++
 	}
@@ -233,6 +233,7 @@ func (m *Machine) propose(e *protocol.Entry, done func(Result)) {
 		if inFlight != nil {
 			*inFlight--
 		}
+		decided()
 		if r.Code != "" && r.Code != CodeNotLeader && r.Code != CodeUnknownOutcome {
 			m.note(Note{Kind: NoteEntryRefused, Level: Warn, Text: fmt.Sprintf("%s: %s (%s)", e.Kind, r.Detail,
 				r.Code)})

@@ -13,10 +13,10 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// The scheduler enforces the Require of a policy (scheduler/require.go). The coordinator gets the terms for it, and
-// covers what the scheduler does not decide:
+// The scheduler enforces the Require and the hard limits of a policy (scheduler/require.go). The coordinator gets the
+// terms for it, and covers what the scheduler does not decide:
 //
-//   - It refuses an operator's move or pin to a forbidden node, and holds such a request while that is not known.
+//   - It refuses an operator's move or pin to a forbidden or full node, and holds it while that is not known.
 //   - It refuses to begin a restore while an empty shard is on a forbidden node.
 //   - It lifts the pins and aborts the copies that a new policy or new labels forbid.
 //   - It rolls a policy back only to one whose rules imply its own.
@@ -150,7 +150,7 @@ func (m *Machine) termsAnswered(ev TermsAnswered) {
 			w.probes++
 		}
 		if ev.Terms != nil && ev.Previous != nil {
-			active := &scheduler.Terms{Status: status, Require: ev.Terms.Require}
+			active := &scheduler.Terms{Status: status, Require: ev.Terms.Require, Limits: ev.Terms.Limits}
 			w.compared, w.revertible = c.Seq, ev.Previous.Implies(active, c.Input)
 		}
 	}
@@ -242,6 +242,20 @@ func (m *Machine) countInFlight(e *protocol.Entry) *int {
 	}
 }
 
+// expectOwners counts an entry that chooses owners against the hard limits, until decided is called.
+func (m *Machine) expectOwners(e *protocol.Entry) (decided func()) {
+	var r *run
+	if e.PlanMoves != nil {
+		r = m.runs[e.PlanMoves.Type]
+	} else if e.AssignHomes != nil {
+		r = m.runs[e.AssignHomes.Type]
+	}
+	if r == nil {
+		return func() {}
+	}
+	return r.scheduler.Rules().Expect(e)
+}
+
 // lacksTerms reports whether it is unknown if a shard is permitted on the member in a slot. The log does not tie an
 // operator's decision to a strategy, so nothing is known while another may be activated first.
 func (m *Machine) lacksTerms(t *metadata.Type, i, slot uint32) bool {
@@ -261,6 +275,9 @@ func (m *Machine) checkRequire(t *metadata.Type, i, slot uint32) Result {
 	case rules.Broken(i, who) != "":
 		return refuse(CodeRefused, "node %s may not have shard %d of %s, because the policy's %s forbids it: choose "+
 			"another node, or swap the policy", who.Node, i, t.Name(), rules.Broken(i, who))
+	case rules.Exceeded(i, who) != "":
+		return refuse(CodeRefused, "shard %d of %s would take node %s over the policy's hard %s: choose another node, "+
+			"or move one of its shards away first", i, t.Name(), who.Node, rules.Exceeded(i, who))
 	}
 	return Result{}
 }
@@ -332,14 +349,14 @@ func (m *Machine) releaseHeld() {
 	})
 }
 
-// mayRevert reports whether an automatic rollback would keep every rule. For a policy with a Require, it has the
+// mayRevert reports whether an automatic rollback would keep every rule. For a policy that binds, it has the
 // terms of the previous strategy read, and reports false until they are there.
 func (m *Machine) mayRevert(r *run, t *metadata.Type) bool {
 	w, status := &r.reading, r.scheduler.Rules().Status()
 	if status == protocol.RequireNotFound && r.scheduler.Rules().Outdated() { // a new node may show one
 		return false
 	}
-	if !status.Possible() || status == protocol.RequireUnknown && !m.schedulers.ReadsTerms || m.cfg.Off.Rules.Rollback {
+	if !status.MayBind() || status == protocol.RequireUnknown && !m.schedulers.ReadsTerms || m.cfg.Off.Rules.Rollback {
 		return true
 	}
 	if w.compared != t.StrategySeq() {

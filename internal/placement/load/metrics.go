@@ -13,7 +13,7 @@ import (
 const (
 	// maxColumns bounds the metrics of a type. Nodes declare different ones only during a deployment.
 	maxColumns = 16
-	// columnExpiry is how long a metric outlasts the last report that names it.
+	// columnExpiry is how long a metric outlasts the last report that names it, unless a waiting shard needs it.
 	columnExpiry = time.Minute
 )
 
@@ -22,6 +22,16 @@ type column struct {
 	name    string
 	values  []uint32         // by shard, or pluginapi.UnknownLoad
 	namedAt sharding.Instant // by a report or a backup
+}
+
+// describesWaiting reports whether a shard without an owner has a value, which nobody could report again.
+func (c *column) describesWaiting(t *metadata.Type) bool {
+	for i, owner := range t.Owners() {
+		if owner == 0 && c.values[i] != pluginapi.UnknownLoad {
+			return true
+		}
+	}
+	return false
 }
 
 // columnOf returns the column of a metric, which it adds if necessary, or nil if the metric has none.
@@ -55,7 +65,7 @@ func (r *report) enterMetrics() {
 	for _, t := range r.state.AllTypes() {
 		loads := r.of(t)
 		loads.metrics = slices.DeleteFunc(loads.metrics, func(c *column) bool {
-			return r.now.Sub(c.namedAt) > columnExpiry
+			return r.now.Sub(c.namedAt) > columnExpiry && !c.describesWaiting(t)
 		})
 		for _, c := range loads.metrics {
 			r.enterColumn(t, c, listed[c])

@@ -240,6 +240,11 @@ func (t *Type) handOver(i uint32) {
 	t.touch(i)
 }
 
+// Released reports whether a shard has no owner because a rebalance has moved it.
+func (t *Type) Released(i uint32) bool {
+	return t.state[i] == protocol.Unassigned && t.lastCause(i) == protocol.CauseRebalance
+}
+
 func (t *Type) applyFence(f *protocol.FenceShards) Result {
 	for _, se := range f.Shards {
 		i := uint32(se.Shard)

@@ -91,7 +91,7 @@ func (m *Monitor) Allocated(now sharding.Instant, in *pluginapi.Snapshot, shards
 	}
 }
 
-// Excuse says that the strategy was right to decline a shard, because its rules permit no candidate.
+// Excuse says that the strategy was right to decline a shard, as when its rules permit no candidate.
 func (m *Monitor) Excuse(shard uint32) {
 	delete(m.declined, shard)
 	delete(m.overdue, shard)

@@ -27,6 +27,7 @@ type allocator struct {
 	due        sharding.Instant             // none of them is due before
 	next       sharding.Instant             // of the next scan, however many are due
 	assignedAt sharding.Instant             // when owners were last proposed
+	freed      bool                         // a move has ended since the last scan
 
 	warnNoCandidatesAt sharding.Instant // that warning is not repeated before
 	warnDeclinedAt     sharding.Instant // likewise
@@ -50,6 +51,7 @@ type pendingAllocation struct {
 	notBefore sharding.Instant
 	backoff   sharding.Instant // the least notBefore
 	declined  bool             // the strategy has chosen no owner, so workers on which it has failed are offered too
+	eager     bool             // it is due again as soon as a move ends, which may have made room
 }
 
 // postpone sets when some shards are due. It ignores those that need no owner.
@@ -78,12 +80,17 @@ func (a *allocator) takeDue(now sharding.Instant) (shards []uint32) {
 	var due ShardQueue
 	a.next, a.due = now.Add(ScanInterval(len(a.pending))), never
 	for i, p := range a.pending { // unordered: into a set
+		if p.eager && a.freed {
+			p.notBefore = p.backoff
+			a.pending[i] = p
+		}
 		if now >= p.notBefore {
 			due.Add(i)
 		} else {
 			a.due = min(a.due, p.notBefore)
 		}
 	}
+	a.freed = false
 	for due.Len() > 0 {
 		shards, a.due = append(shards, due.Pop()), 0 // the next scan sees which of them have been postponed
 	}
@@ -155,6 +162,7 @@ func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 			a.refusals.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: why})
 			continue
 		}
+		v.rules.count(i, owners[k])
 		if k < len(r.Homes.Standbys) && v.HasReplicas() && !c.narrowed() {
 			a.nameStandbys(i, c, r.Homes.Standbys[k])
 		}

@@ -212,6 +212,7 @@ func (s *Scheduler) awaitModule(c *Call) {
 func (s *Scheduler) allocated(c *Call, r *Reply) {
 	owners := make([]sharding.Member, len(c.Shards))
 	var declined []uint32
+	exchanged := 0 // how many of them wait for the other shard of an exchange
 	for k, i := range c.Shards {
 		owners[k] = c.memberAt(r.Homes.Nodes[k])
 		if pin := s.view.Pin(i); pin != "" { // it holds whatever the strategy says
@@ -227,13 +228,16 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 				cmp.Or(r.reason(k), metadata.Clip(r.Homes.Reason), "it gave no reason")
 			s.refusals.record(&Intent{Shard: i, Cause: c.cause}, refusal{reason: why})
 			if p, is := s.allocator.pending[i]; is {
-				p.declined = true
+				if s.awaitsPartner(c, i) {
+					exchanged++
+				}
+				p.declined, p.eager = true, s.awaitsPartner(c, i) || s.rules.hasLimits()
 				s.allocator.pending[i] = p
 			}
 		}
 	}
-	if r.Verdict == VerdictOK && len(declined) > 0 {
-		s.allocator.warnDeclined(c, len(declined), r.Homes.Reason)
+	if r.Verdict == VerdictOK && len(declined) > exchanged {
+		s.allocator.warnDeclined(c, len(declined)-exchanged, r.Homes.Reason)
 	}
 	s.view.trimToCapacity(owners)
 	if c.cause == Allocation {

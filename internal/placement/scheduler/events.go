@@ -47,7 +47,12 @@ func (s *Scheduler) ShardChanged(i uint32) {
 		s.colocator.changed.Add(i)
 		s.colocator.progress = true
 	}
+	moving := len(s.moves.moving)
 	s.moves.follow(i, shard)
+	s.rules.usage.counted = nil
+	if len(s.moves.moving) < moving {
+		s.allocator.freed, s.allocator.due = true, 0
+	}
 	s.drainReturner.follow(i)
 	if shard.State != protocol.Homed {
 		s.waits.drop(i)

@@ -39,6 +39,7 @@ type Mutations struct {
 	PolicyHome bool // do not check the owner of an allocation
 	Operator   bool // do not check an operator's move
 	Rollback   bool // roll back to a strategy that lacks a rule
+	HardLimit  bool // do not check its hard limits
 }
 
 func (c *Config) replaceAfter() time.Duration { return cmp.Or(c.ReplaceAfter, 2*time.Minute) }

@@ -197,10 +197,11 @@ type Intent struct {
 	Cause  Cause
 	Reason string
 
-	open    bool                 // the strategy is still to choose the target
-	from    sharding.Member      // the owner, when the source made the intent
-	epoch   sharding.Epoch       // likewise
-	replace sharding.Incarnation // the store of the standby that moves
+	open     bool                 // the strategy is still to choose the target
+	withNext bool                 // it starts together with the next intent of its plan
+	from     sharding.Member      // the owner, when the source made the intent
+	epoch    sharding.Epoch       // likewise
+	replace  sharding.Incarnation // the store of the standby that moves
 }
 
 // intent returns the intent to give a shard another owner.

@@ -146,8 +146,16 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 	b := r.newBatch(Rebalance)
 	b.trial = new(r.budget.CopyBudget)
 	affordable := 0
-	for _, mv := range plan.Moves {
-		in := v.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), v.rules.reason(mv.Shard, mv.Reason))
+	intent := func(mv pluginapi.Move) Intent {
+		return v.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), v.rules.reason(mv.Shard, mv.Reason))
+	}
+	for k := 0; k < len(plan.Moves); k++ {
+		mv, in := plan.Moves[k], intent(plan.Moves[k])
+		if exchangeAt(c, plan, k) {
+			k, affordable = k+1, affordable+2
+			r.admitExchange(&b, in, intent(plan.Moves[k]))
+			continue
+		}
 		// State needs a target before it can leave.
 		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil
 		refused := r.admit(&b, in)
@@ -215,7 +223,13 @@ func (r *rebalancer) startQueued() {
 		if !r.view.needsCopy(&r.queue[0]) {
 			r.lastFree = r.view.Now()
 		}
-		r.admit(&b, r.queue[0])
+		switch {
+		case !r.queue[0].withNext:
+			r.admit(&b, r.queue[0])
+		case len(r.queue) > 1: // or the plan has been cut between the two
+			r.admitExchange(&b, r.queue[0], r.queue[1])
+			r.queue = r.queue[1:]
+		}
 		r.queue = r.queue[1:]
 	}
 	r.start(r.decision, b.admitted)

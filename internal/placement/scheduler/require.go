@@ -28,11 +28,35 @@ type Terms struct {
 	Status protocol.RequireStatus
 	// Require is empty for a module that exports no terms, whatever its Status.
 	Require []pluginapi.Term
+	// Limits is empty unless one of them is hard (limits.go).
+	Limits []pluginapi.Term
 	// Failed says for which nodes the Require cannot be evaluated, and why. Every rule forbids those.
 	Failed map[int]string
 	// Partial says that Status is unknown because a probe has made progress but not ended.
 	Partial bool
 }
+
+// TermsOf returns what the leader needs of all the terms of a policy.
+func TermsOf(list []pluginapi.Term) *Terms {
+	t := &Terms{Status: protocol.RequireAbsent}
+	limited := slices.ContainsFunc(list, func(term pluginapi.Term) bool { return term.Hard && term.Binds() })
+	for _, term := range list {
+		if term.Kind == pluginapi.TermRequire {
+			t.Require = append(t.Require, term)
+		} else if term.Kind == pluginapi.TermLimit && limited {
+			t.Limits = append(t.Limits, term)
+		}
+	}
+	if t.Require != nil {
+		t.Status = protocol.RequirePresent
+	} else if limited {
+		t.Status = protocol.RequireLimited
+	}
+	return t
+}
+
+// Bind reports whether there is anything to enforce.
+func (t *Terms) Bind() bool { return len(t.Require)+len(t.Limits) > 0 }
 
 // ruleSet has a bit for each rule, of which there are at most pluginapi.MaxTerms.
 type ruleSet uint64
@@ -80,6 +104,9 @@ func (t *Terms) describe(set ruleSet) string {
 // Implies reports whether these terms forbid all that others for the same input do. Each shard of a rule must also have
 // a rule here, because one that every node meets at present matters as soon as another joins.
 func (t *Terms) Implies(other *Terms, in *pluginapi.Snapshot) bool {
+	if !t.impliesLimits(other, in) {
+		return false
+	}
 	if len(other.Require) == 0 {
 		return !other.Status.Possible()
 	}
@@ -111,6 +138,7 @@ type Rules struct {
 	terms  Terms
 	shards uint32
 	nodes  map[sharding.Member]*evaluatedNode // nil if the terms hold for any node
+	usage  usage
 
 	dirty    bool // the members have changed since Outdated compared them
 	deferred bool // a move has had to wait for an evaluation
@@ -136,15 +164,15 @@ func (r *Rules) isRead() bool { return r.call != 0 && r.seq == r.view.StrategySe
 
 // hasAny reports whether there are rules to follow. The other methods return early if not.
 func (r *Rules) hasAny() bool {
-	return len(r.terms.Require) > 0 && r.isRead() && r.shards == r.view.NumShards()
+	return r.terms.Bind() && r.isRead() && r.shards == r.view.NumShards()
 }
 
-// PermitsAll reports whether the strategy is known to export no Require.
+// PermitsAll reports whether the strategy is known to export no Require and no hard limit.
 func (r *Rules) PermitsAll() bool {
 	if r.isRead() {
-		return len(r.terms.Require) == 0
+		return !r.terms.Bind()
 	}
-	return !r.view.config.ReadsTerms || r.view.config.OffRules.Unread || !r.view.PolicyRequire().Possible()
+	return !r.view.config.ReadsTerms || r.view.config.OffRules.Unread || !r.view.PolicyRequire().MayBind()
 }
 
 // evaluated returns nil unless the terms were evaluated for a member's present labels.
@@ -248,7 +276,8 @@ func (r *Rules) of(i uint32) string {
 
 // Knows reports whether it is known if a shard is permitted on a member.
 func (r *Rules) Knows(i uint32, who sharding.Member) bool {
-	return r.PermitsAll() || r.hasAny() && (r.terms.selecting(i) == 0 || r.evaluated(who) != nil)
+	return r.PermitsAll() || r.hasAny() && !r.awaitsFigures() &&
+		(r.terms.selecting(i) == 0 && !r.hasLimits() || r.evaluated(who) != nil)
 }
 
 const reasonUnread = "the leader has yet to read from the strategy's module whether it permits the node"
@@ -256,11 +285,15 @@ const reasonUnread = "the leader has yet to read from the strategy's module whet
 // refusal returns why a shard may not be given to a member now, or "".
 func (r *Rules) refusal(i uint32, who sharding.Member) string {
 	switch {
+	case r.awaitsFigures():
+		return "the leader is new, and waits for the figures of the policy's hard limit"
 	case !r.Knows(i, who):
 		r.deferred, r.dirty = true, true
 		return reasonUnread
 	case r.forbids(i, who):
 		return "the policy's " + r.Broken(i, who) + " forbids that node"
+	case r.Exceeded(i, who) != "":
+		return fmt.Sprintf("it would take node %s over the policy's hard %s", who.Node, r.Exceeded(i, who))
 	}
 	return ""
 }
@@ -285,20 +318,23 @@ func (r *Rules) Outdated() bool {
 	return r.dirty
 }
 
-// Strands reports whether the rules forbid a shard on every candidate of a call.
+// Strands reports whether every candidate of a call is forbidden for a shard, or has no room for it.
 func (r *Rules) Strands(c *Call, i uint32) bool {
-	return r.hasAny() && !slices.ContainsFunc(c.Input.Candidates, func(n int) bool {
-		return !r.forbids(i, c.members[n])
-	})
+	return r.hasAny() && !slices.ContainsFunc(c.Input.Candidates, func(n int) bool { return r.fits(c, i, n) })
 }
 
-// permitted returns those of some members on which a shard is not forbidden.
+// permitted returns those of some members on which a shard is not forbidden, and has room.
 func (r *Rules) permitted(i uint32, members []sharding.Member) []sharding.Member {
-	return slices.DeleteFunc(slices.Clone(members), func(who sharding.Member) bool { return r.forbids(i, who) })
+	return slices.DeleteFunc(slices.Clone(members), func(who sharding.Member) bool {
+		return r.forbids(i, who) || r.Exceeded(i, who) != ""
+	})
 }
 
 // waitsFor says for which rules a shard waits if none of some members can take it, or else returns "".
 func (r *Rules) waitsFor(i uint32, members []sharding.Member) string {
+	if why := r.waitsForRoom(i, members); why != "" {
+		return why
+	}
 	if !r.hasAny() || r.terms.selecting(i) == 0 || slices.ContainsFunc(r.permitted(i, members), r.view.hasCapacity) {
 		return ""
 	}
@@ -327,10 +363,11 @@ func (s *Scheduler) TakeTerms(c *Call, terms *Terms) {
 	}
 	found := r.Status() == protocol.RequirePresent
 	r.seq, r.call, r.terms, r.shards, r.nodes, r.dirty = c.Seq, c.ID, *terms, uint32(len(c.Input.Owners)), nil, true
+	r.usage.input, r.usage.load, r.usage.loadAt, r.usage.counted = c.Input, c.Input.Load, c.began, nil
 	if found { // this probe may lack the node that showed it
 		r.terms.Status = protocol.RequirePresent
 	}
-	if len(terms.Require) > 0 || r.terms.Status == protocol.RequireNotFound {
+	if terms.Bind() || r.terms.Status == protocol.RequireNotFound {
 		r.nodes = make(map[sharding.Member]*evaluatedNode, len(c.members))
 		for n, who := range c.members {
 			r.nodes[who] = &evaluatedNode{fails: terms.failedBy(n), trap: terms.Failed[n], labels: &c.Input.Nodes[n]}
@@ -344,8 +381,8 @@ func (s *Scheduler) TakeTerms(c *Call, terms *Terms) {
 	}
 }
 
-// widen returns a call in the place of an allocation that offers some of its shards only forbidden nodes, because the
-// permitted ones are less preferred, less healthy or have failed. An optional move gets no wider choice.
+// widen returns a call in the place of an allocation that offers some of its shards only forbidden or full nodes,
+// because the others are less preferred, less healthy or have failed. An optional move gets no wider choice.
 //
 // A call has one list of candidates. So it keeps either the other shards, or those that have the same rules, and the
 // sources ask again for the rest. The groups take turns, so that one which the strategy declines holds up no other.
@@ -358,14 +395,16 @@ func (s *Scheduler) widen(c *Call) *Call {
 		shards     []uint32
 		candidates []sharding.Member // nil: those of c
 	}
-	groups, byRules := []group{{}}, map[ruleSet]int{}
+	groups, byRules, hidden := []group{{}}, map[ruleSet]int{}, r.hidden(c)
 	for _, i := range c.Shards {
-		set := r.terms.selecting(i)
-		if c.cause == Reallocation && !r.forbids(i, s.view.ownerOf(i).Member) {
-			set = 0
+		set, optional := r.terms.selecting(i), c.cause == Reallocation && !r.forbids(i, s.view.ownerOf(i).Member)
+		// Room differs from shard to shard, so the group of its rules need not be that of a shard.
+		if optional || r.hasLimits() && (len(r.permitted(i, hidden)) == 0 || !r.Strands(c, i)) {
+			groups[0].shards = append(groups[0].shards, i)
+			continue
 		}
 		k, known := byRules[set]
-		if !known && set != 0 && r.Strands(c, i) {
+		if r.hasLimits() && k == 0 || !known && set != 0 && r.Strands(c, i) {
 			if candidates := s.permittedCandidates(c.cause, i); len(candidates) > 0 {
 				k, groups = len(groups), append(groups, group{candidates: candidates})
 			}
@@ -464,5 +503,6 @@ func (r *Rules) fallback(c *Call) pluginapi.Homes {
 			homes.Nodes[k] = chosen.Nodes[j]
 		}
 	}
+	r.makeFit(c, homes.Nodes)
 	return homes
 }

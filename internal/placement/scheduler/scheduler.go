@@ -57,6 +57,9 @@ func (s *Scheduler) initServices() {
 	v := s.view
 	s.rules = &Rules{view: v}
 	v.rules = s.rules
+	if v.AnyOwned() {
+		s.rules.usage.awaitUntil = v.Now().Add(firstFigures)
+	}
 	s.hosts = &hosts{view: v}
 	s.moves = &moveTracker{
 		view: v, group: s.group,

@@ -30,6 +30,10 @@ func (s *Scheduler) start(d protocol.Decision, intents []Intent) {
 
 // propose appends the entry that begins moves of owners.
 func (s *Scheduler) propose(d protocol.Decision, intents []Intent) {
+	intents = s.withinLimits(intents)
+	if len(intents) == 0 {
+		return
+	}
 	moves := make([]protocol.Move, len(intents))
 	for k := range intents {
 		moves[k] = intents[k].move()

@@ -153,6 +153,7 @@ func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.Strategy
 		return
 	}
 	j.followOwners()
+	j.checkLimits(ask, reply)
 	if ask.Op == pluginapi.OpRebalance {
 		j.placesStandbys, j.released = reply.Plan.Standbys != nil, map[uint32]string{}
 		j.proposes = len(reply.Plan.Moves)+len(reply.Plan.Standbys) > 0
@@ -357,7 +358,7 @@ func (j *Judge) unallocated(goal *pluginapi.Goal, permitted *permissions) string
 		owner := in.OwnerOf(shard)
 		_, isExcused := slices.BinarySearch(excused, shard)
 		if permitted != nil {
-			isExcused = !permitted.hasCandidate(shard)
+			isExcused = !permitted.hasRoom(shard)
 		}
 		return isExcused || owner != pluginapi.NoTarget && in.Nodes[owner].State != pluginapi.StateDraining &&
 			in.Nodes[owner].State != pluginapi.StateLeaving

@@ -5,19 +5,21 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/pluginapi"
 )
 
 // A policy's goal comes from the same library as its decisions. So the judge reads the terms as well, and checks
 // Require by them: no shard arrives on a forbidden node, none stays there if it could leave, and one may wait only
-// while no candidate is permitted.
+// while no candidate is permitted. A hard limit is checked likewise, by the figures of each decision's input.
 
 // policyState is what the judge knows of a strategy's terms.
 type policyState struct {
 	asked    *host.Strategy // that the next three fields describe
 	isPolicy bool
-	requires bool
+	requires bool                // or has a hard limit
 	limits   []string            // the loads of its limits
 	previous *pluginapi.Snapshot // the last placement that was checked; events do not reset it
 	excused  map[uint32]bool     // shards that have been pinned in this phase, or have waited for their state
@@ -38,7 +40,7 @@ func (j *Judge) askTerms() *pluginapi.Terms {
 	j.asked, j.isPolicy, j.requires, j.limits = j.Strategy, terms != nil, false, nil
 	for i := 0; terms != nil && i < len(terms.List); i++ {
 		t := &terms.List[i]
-		j.requires = j.requires || t.Kind == pluginapi.TermRequire
+		j.requires = j.requires || t.Binds()
 		if t.Kind == pluginapi.TermLimit {
 			j.limits = append(j.limits, t.Of)
 		}
@@ -119,18 +121,42 @@ func destinations(in *pluginapi.Snapshot) []uint32 {
 
 // permissions says which shards some candidate may take. Shards that the same rules select have the same answer.
 type permissions struct {
-	in    *pluginapi.Snapshot
-	terms *pluginapi.Terms
-	known map[uint64]bool // by a bit for each requirement that selects the shard
+	in     *pluginapi.Snapshot
+	terms  *pluginapi.Terms
+	limits *decision.Limits
+	known  map[uint64]bool // by a bit for each requirement that selects the shard
 }
 
-// permissions returns nil unless the strategy is a policy with Require.
+// permissions returns nil unless the strategy is a policy with Require or a hard limit.
 func (j *Judge) permissions() *permissions {
 	terms := j.askTerms()
 	if terms == nil || !j.requires {
 		return nil
 	}
-	return &permissions{j.input, terms, map[uint64]bool{}}
+	return &permissions{j.input, terms, decision.HardLimits(terms.List, j.input), map[uint64]bool{}}
+}
+
+// hasRoom reports whether a permitted candidate can take a shard within the hard limits.
+func (p *permissions) hasRoom(shard uint32) bool {
+	return p.hasCandidate(shard) && slices.ContainsFunc(p.in.Candidates, func(n int) bool {
+		return p.limits.Exceeded(shard, n) == "" && p.terms.Forbidding(shard, n) == ""
+	})
+}
+
+// checkLimits finds a decision that takes a node over a hard limit. The leader refuses it, so no placement shows it.
+func (j *Judge) checkLimits(ask *coordinator.AskStrategy, reply *coordinator.StrategyAnswered) {
+	if reply.Terms == nil || reply.Terms.Limits == nil {
+		return
+	}
+	moves := slices.Clone(reply.Plan.Moves)
+	for k, shard := range ask.Shards {
+		moves = append(moves, pluginapi.Move{Shard: shard, Target: reply.Homes.Nodes[k]})
+	}
+	shard, node, limit := decision.HardLimits(reply.Terms.Limits, ask.Input).FirstExceeded(moves)
+	if limit != "" {
+		j.report(finding.GoalMissed, fmt.Sprintf("shard %d would take node %s over the hard %s", shard,
+			ask.Input.Nodes[node].Name, limit))
+	}
 }
 
 func (p *permissions) hasCandidate(shard uint32) bool {
@@ -154,9 +180,9 @@ func (p *permissions) misplaced() (free, stranded []uint32) {
 	for i, owner := range p.in.Owners {
 		switch shard := uint32(i); {
 		case owner == pluginapi.NoOwner || !placement.Movable(shard) || p.terms.Forbidding(shard, int(owner)) == "":
-		case p.hasCandidate(shard):
+		case p.hasRoom(shard):
 			free = append(free, shard)
-		default:
+		case !p.hasCandidate(shard):
 			stranded = append(stranded, shard)
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
-// Which terms a policy has depends only on its configuration. So a module is asked once whether it has a Require, and
-// only one that has is asked for its terms again, with each decision.
+// Which terms a policy has depends only on its configuration. So a module is asked once whether it has a Require or
+// a hard limit, and only one that has is asked for its terms again, with each decision.
 
 // The values of loading.exports.
 const (
@@ -96,7 +96,7 @@ func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinat
 	return nil
 }
 
-// evaluate calls a module for its terms, and notes what it exports. It returns nil unless that is a Require.
+// evaluate calls a module for its terms, and notes what it exports. It returns nil unless some of them bind.
 func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
 	if _, traps := l.traps.Load(in.Type); traps {
 		return s.evaluateInParts(l, strategy, in)
@@ -112,13 +112,13 @@ func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi
 		l.exports.Store(exportsNoTerms)
 		return nil
 	}
-	rules := requireIn(terms)
-	if len(rules) == 0 {
+	binding := scheduler.TermsOf(terms.List)
+	if !binding.Bind() {
 		l.exports.Store(exportsNoRequire)
 		return nil
 	}
 	l.exports.Store(exportsRequire)
-	return &scheduler.Terms{Status: protocol.RequirePresent, Require: rules}
+	return binding
 }
 
 // termsOf returns the terms that go with a decision, or nil.

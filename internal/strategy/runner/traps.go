@@ -9,7 +9,6 @@ import (
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
-	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -26,7 +25,7 @@ func isFault(err error) bool {
 	return failed && !errors.Is(err, host.ErrBudget)
 }
 
-// withoutCandidates returns an input for which a policy evaluates no function of a node but those of its Require.
+// withoutCandidates returns an input for which a policy evaluates no function of a node but those that bind.
 func withoutCandidates(in *pluginapi.Snapshot) *pluginapi.Snapshot {
 	out := *in
 	out.Candidates = nil
@@ -46,23 +45,25 @@ func labelsOf(n *pluginapi.Node) string {
 	return fmt.Sprintf("%q %q %q %q %d", n.Name, n.Zone, n.Roles, n.Tags, n.Weight)
 }
 
-func requireIn(terms *pluginapi.Terms) []pluginapi.Term {
+func bindingIn(terms *pluginapi.Terms) []pluginapi.Term {
 	if terms == nil {
 		return nil
 	}
-	return slices.DeleteFunc(terms.List, func(t pluginapi.Term) bool { return t.Kind != pluginapi.TermRequire })
+	t := scheduler.TermsOf(terms.List)
+	return slices.Concat(t.Require, t.Limits)
 }
 
-// evaluateInParts evaluates a Require that fails for some nodes. It returns nil if it fails for another reason, or if
+// evaluateInParts evaluates terms that fail for some nodes. It returns nil if they fail for another reason, or if
 // there are more such nodes to be found.
 func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
 	stored, _ := l.traps.Load(in.Type)
 	known, _ := stored.(map[string]string)
-	out, found := &scheduler.Terms{Status: protocol.RequirePresent, Failed: map[int]string{}}, map[string]string{}
+	failed, found := map[int]string{}, map[string]string{}
+	var list []pluginapi.Term
 	var rest []int
 	for n := range in.Nodes {
 		if labels := labelsOf(&in.Nodes[n]); known[labels] != "" {
-			out.Failed[n], found[labels] = known[labels], known[labels]
+			failed[n], found[labels] = known[labels], known[labels]
 		} else {
 			rest = append(rest, n)
 		}
@@ -70,25 +71,25 @@ func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pl
 	// try takes the figures of some nodes. Only the first call that works needs the shards.
 	try := func(nodes []int) error {
 		shards := 1
-		if out.Require == nil {
+		if list == nil {
 			shards = len(in.Owners)
 		}
 		terms, err := strategy.Terms(s.ctx, among(in, nodes, shards))
-		rules := requireIn(terms)
+		rules := bindingIn(terms)
 		switch {
 		case err != nil:
 			return err
-		case len(rules) == 0, out.Require != nil && len(rules) != len(out.Require):
+		case len(rules) == 0, list != nil && len(rules) != len(list):
 			return errors.New("the number of rules has changed")
-		case out.Require == nil:
-			out.Require = slices.Clone(rules)
+		case list == nil:
+			list = slices.Clone(rules)
 			for k := range rules {
-				out.Require[k].Nodes = make([]uint64, len(in.Nodes))
+				list[k].Nodes = make([]uint64, len(in.Nodes))
 			}
 		}
 		for k := range rules {
 			for j, n := range nodes {
-				out.Require[k].Nodes[n] = rules[k].Nodes[j]
+				list[k].Nodes[n] = rules[k].Nodes[j]
 			}
 		}
 		return nil
@@ -101,14 +102,14 @@ func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pl
 			return err == nil
 		}
 		failures++
-		if failures >= maxFailedCalls || len(nodes) == 0 || out.Require == nil && try(nil) != nil {
+		if failures >= maxFailedCalls || len(nodes) == 0 || list == nil && try(nil) != nil {
 			return false
 		}
 		if len(nodes) > 1 {
 			return bisect(nodes[:len(nodes)/2]) && bisect(nodes[len(nodes)/2:])
 		}
 		why := metadata.Clip(failureOf(err).String())
-		out.Failed[nodes[0]], found[labelsOf(&in.Nodes[nodes[0]])] = why, why
+		failed[nodes[0]], found[labelsOf(&in.Nodes[nodes[0]])] = why, why
 		return true
 	}
 	complete := bisect(rest)
@@ -120,6 +121,8 @@ func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pl
 	if !complete {
 		return nil
 	}
+	out := scheduler.TermsOf(list)
+	out.Failed = failed
 	return out
 }
 

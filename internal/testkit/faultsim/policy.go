@@ -13,7 +13,11 @@ import (
 
 // With Options.policy, strategies are mostly policies with a Require. Their calls fail more often, terms fail too, and
 // nodes restart with other tags. Every entry is judged by I41, from the registered labels alone. Node n0, which hosts
-// both types, is always permitted, so that every shard can have an owner in the end.
+// both types, is always permitted, so that every shard can have an owner in the end. The policy "limited" has a
+// hard limit instead, which I42 judges.
+
+// limitedTo is how many shards of a type that policy allows on a node other than n0.
+const limitedTo = 2
 
 // requirement says whether a policy permits a shard on a node.
 type requirement func(shard uint32, name, region string) bool
@@ -40,7 +44,7 @@ func addPolicy(name string, strategy pluginapi.Strategy) {
 	}
 }
 
-func (w *world) anyPolicy() string { return []string{"regional", "strict"}[w.rng.IntN(2)] }
+func (w *world) anyPolicy() string { return []string{"regional", "strict", "limited"}[w.rng.IntN(3)] }
 
 func (w *world) planPolicies() {
 	other := func() *node { return w.nodes[1+w.rng.IntN(len(w.nodes)-1)] }
@@ -80,13 +84,7 @@ func (w *world) termsOf(spec *protocol.StrategySpec, in *pluginapi.Snapshot) *sc
 	if err != nil {
 		panic(err) // the policies have no configuration
 	}
-	terms := &scheduler.Terms{Status: protocol.RequirePresent}
-	for _, t := range all.List {
-		if t.Kind == pluginapi.TermRequire {
-			terms.Require = append(terms.Require, t)
-		}
-	}
-	return terms
+	return scheduler.TermsOf(all.List)
 }
 
 func (w *world) askTerms(p *process, ask coordinator.AskTerms) {
@@ -102,7 +100,7 @@ func (w *world) askTerms(p *process, ask coordinator.AskTerms) {
 	})
 }
 
-// judgePolicies checks an entry (I41).
+// judgePolicies checks an entry (I41, I42).
 func (w *world) judgePolicies(s *metadata.State, a Applied) {
 	if o := a.Entry.StrategyOutcome; o != nil {
 		v, _ := s.Strategy(o.Type)
@@ -112,7 +110,11 @@ func (w *world) judgePolicies(s *metadata.State, a Applied) {
 		}
 	}
 	for _, ch := range a.Changes {
-		permits := requirements[policyNamed(s.Type(ch.Key.Type).StrategySpec().Digest)]
+		name := policyNamed(s.Type(ch.Key.Type).StrategySpec().Digest)
+		if name == "limited" {
+			w.judgeLimit(s, a, ch)
+		}
+		permits := requirements[name]
 		if permits == nil {
 			continue
 		}
@@ -121,6 +123,22 @@ func (w *world) judgePolicies(s *metadata.State, a Applied) {
 		if reg != nil && !permits(uint32(ch.Key.Shard), string(to.Node), reg.Info.Tags["region"]) {
 			w.fail("I41", "entry %d (%s) gives %v to %v, which its policy forbids", a.Index, a.Entry.Kind, ch.Key, to)
 		}
+	}
+}
+
+// judgeLimit counts the shards that a chosen owner has, or is getting.
+func (w *world) judgeLimit(s *metadata.State, a Applied, ch Change) {
+	t, to, held := s.Type(ch.Key.Type), chosenOwner(s, a.Entry, ch), 0
+	if to.IsZero() || to.Node == "n0" {
+		return
+	}
+	for i := range t.NumShards() {
+		if s.MemberAt(t.Owner(i)) == to || s.MemberAt(t.Target(i)) == to {
+			held++
+		}
+	}
+	if held > limitedTo {
+		w.fail("I42", "entry %d (%s) gives %v to %v, which then has %d shards", a.Index, a.Entry.Kind, ch.Key, to, held)
 	}
 }
 

@@ -2,6 +2,7 @@ package faultsim
 
 import (
 	"flag"
+	"math"
 	"testing"
 
 	"github.com/droverhq/drover/internal/placement/scheduler"
@@ -34,7 +35,19 @@ func (strictPolicy) Policy(c *policy.Config) policy.Policy {
 	return p
 }
 
+type limitedPolicy struct{}
+
+func (limitedPolicy) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Limit: []policy.Limit{{Of: policy.Shards, Hard: true, Most: func(n *pluginapi.Node) uint64 {
+		if n.Name == "n0" {
+			return math.MaxUint64
+		}
+		return limitedTo
+	}}}}
+}
+
 func init() {
+	addPolicy("limited", policy.Strategy[limitedPolicy]{})
 	addPolicy("regional", policy.Strategy[regionalPolicy]{})
 	addPolicy("strict", policy.Strategy[strictPolicy]{})
 }
@@ -44,7 +57,7 @@ func withPolicy(seed uint64) Options {
 	return Options{Seed: seed, policy: true, Copy: seed%4 == 2, health: seed%4 == 3}
 }
 
-// TestPolicies swaps, fails and rolls back policies under all faults (I41).
+// TestPolicies swaps, fails and rolls back policies under all faults (I41, I42).
 func TestPolicies(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
@@ -60,7 +73,7 @@ func TestPolicies(t *testing.T) {
 	})
 }
 
-// TestPolicyMutations takes out each check of a policy's Require, and I41 must notice.
+// TestPolicyMutations takes out each check of a policy's terms, and I41 or I42 must notice.
 func TestPolicyMutations(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
@@ -74,12 +87,14 @@ func TestPolicyMutations(t *testing.T) {
 		"allocation":   {scheduler.Mutations{PolicyHome: true}, 116},
 		"operator":     {scheduler.Mutations{Operator: true}, 1},
 		"rollback":     {scheduler.Mutations{Rollback: true}, 3},
+		"hard limit":   {scheduler.Mutations{HardLimit: true}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := m.from; seed < m.from+300; seed++ {
 				o := withPolicy(seed)
 				o.Coordinator.Rules = m.off
-				if v := Run(o).Violation; v != nil && v.Invariant == "I41" && Run(withPolicy(seed)).Violation == nil {
+				v, want := Run(o).Violation, map[bool]string{false: "I41", true: "I42"}[m.off.HardLimit]
+				if v != nil && v.Invariant == want && Run(withPolicy(seed)).Violation == nil {
 					t.Logf("seed %d: %v", seed, v)
 					return
 				}

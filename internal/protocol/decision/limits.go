@@ -1,0 +1,137 @@
+package decision
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// Limits counts what each node holds against the hard limits of a policy. A moving shard counts on both of its nodes,
+// and an unknown figure as the mean of the known ones. The units and their bounds are those of package policy, so that
+// both agree on what fits.
+type Limits struct {
+	in   *pluginapi.Snapshot
+	list []limit
+	// Unmeasured says that a hard limit is not checked, because none of its shards has a figure.
+	Unmeasured bool
+}
+
+type limit struct {
+	label      string
+	term       *pluginapi.Term
+	values     []uint32 // by shard; nil if each counts as the mean
+	mean       uint64
+	used, most []uint64 // by node
+}
+
+// HardLimits counts the shards of a snapshot against those of its terms that are hard limits.
+func HardLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *Limits {
+	ls, index := &Limits{in: in}, -1
+	for k := range terms {
+		t := &terms[k]
+		if t.Kind != pluginapi.TermLimit {
+			continue
+		}
+		index++
+		if !t.Hard {
+			continue
+		}
+		l, measured := readLimit(t, in)
+		if measured {
+			l.label = t.Kind.Label(t.Name, index)
+			ls.list = append(ls.list, l)
+		}
+		ls.Unmeasured = ls.Unmeasured || !measured
+	}
+	for shard := 0; shard < len(in.Owners) && ls.list != nil; shard++ {
+		ls.add(uint32(shard), in.OwnerOf(uint32(shard)))
+	}
+	for _, b := range in.Busy {
+		ls.Add(b.Shard, b.Target)
+	}
+	return ls
+}
+
+func readLimit(t *pluginapi.Term, in *pluginapi.Snapshot) (l limit, measured bool) {
+	l = limit{term: t, mean: 1, used: make([]uint64, len(t.Nodes)), most: slices.Clone(t.Nodes)}
+	shift, factor := 0, uint64(1)
+	switch t.Of {
+	case "#shards":
+		return l, true
+	case "#traffic":
+		l.values, factor = in.Load.RateSlow, 1000
+	case "#bytes":
+		l.values, shift = make([]uint32, len(in.Load.Bytes)), 10
+		for shard, size := range in.Load.Bytes {
+			l.values[shard] = uint32(min(size, 1<<41) >> shift)
+			if size == pluginapi.UnknownBytes {
+				l.values[shard] = pluginapi.UnknownLoad
+			}
+		}
+	default:
+		l.values = in.Load.Metric(t.Of)
+	}
+	for n, most := range l.most {
+		l.most[n] = min(most>>shift, 1<<46) * factor
+	}
+	var total, known uint64
+	for shard, v := range l.values {
+		if v != pluginapi.UnknownLoad && t.Selects(uint32(shard)) {
+			total, known = total+uint64(v), known+1
+		}
+	}
+	l.mean = total / max(known, 1)
+	return l, known > 0
+}
+
+func (l *limit) of(shard uint32) uint64 {
+	switch {
+	case !l.term.Selects(shard):
+		return 0
+	case l.values == nil || l.values[shard] == pluginapi.UnknownLoad:
+		return l.mean
+	}
+	return uint64(l.values[shard])
+}
+
+// Exceeded returns the label of the first limit over which a shard would take a node, or "". One that adds nothing
+// fits anywhere.
+func (ls *Limits) Exceeded(shard uint32, node int) string {
+	if node == pluginapi.NoTarget || node == ls.in.OwnerOf(shard) {
+		return ""
+	}
+	for k := range ls.list {
+		l := &ls.list[k]
+		if v := l.of(shard); v > 0 && l.used[node]+v > l.most[node] {
+			return l.label
+		}
+	}
+	return ""
+}
+
+// FirstExceeded adds the moves of a decision in order, up to the first that exceeds a limit. A pin is not the
+// strategy's choice, so it is skipped if it does not fit.
+func (ls *Limits) FirstExceeded(moves []pluginapi.Move) (shard uint32, node int, label string) {
+	for _, mv := range moves {
+		label = ls.Exceeded(mv.Shard, mv.Target)
+		if label == "" {
+			ls.Add(mv.Shard, mv.Target)
+		} else if ls.in.PinnedTo(mv.Shard) != mv.Target {
+			return mv.Shard, mv.Target, label
+		}
+	}
+	return 0, 0, ""
+}
+
+// Add counts a shard on a node to which it is on its way.
+func (ls *Limits) Add(shard uint32, node int) {
+	if node != ls.in.OwnerOf(shard) {
+		ls.add(shard, node)
+	}
+}
+
+func (ls *Limits) add(shard uint32, node int) {
+	for k := 0; k < len(ls.list) && node != pluginapi.NoTarget; k++ {
+		ls.list[k].used[node] += ls.list[k].of(shard)
+	}
+}
