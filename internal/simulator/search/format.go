@@ -133,6 +133,7 @@ func (h *history) placement() table {
 // hostKeys returns the cluster's rules, its limits and its time.
 func (h *history) hostKeys() table {
 	t := table{"require": h.rules.require, "now": h.now, "limits": omitEmpty(table{"moves": h.maxMoves})}
+	t["stoppable"] = h.stoppable
 	if h.rules.prefer != "" {
 		t["prefer"] = []any{h.rules.prefer}
 	}

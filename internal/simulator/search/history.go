@@ -15,11 +15,12 @@ type history struct {
 	load   *workload // nil if nodes report nothing
 	rate   int       // messages per second for each node
 
-	metricSkew, reconnect int // the workload's keys, if the profile has metrics
+	metricMean, metricSkew, reconnect int // the workload's keys, if the profile has metrics
 
-	rules    rules
-	maxMoves int   // of one rebalance
-	now      int64 // in ms
+	stoppable bool
+	rules     rules
+	maxMoves  int   // of one rebalance
+	now       int64 // in ms
 
 	standbys, handoff, quiet int
 	rounds                   int  // ends each step early, if it is not 0

@@ -153,6 +153,7 @@ func (h *history) loadKeys() table {
 	if len(h.metrics.all()) > 0 {
 		maps.Copy(t, omitEmpty(table{
 			"metrics": list(h.metrics.ofShards), "node_metrics": list(h.metrics.ofNodes), "reconnect": h.reconnect,
+			"metric_mean": h.metricMean,
 		}))
 		t["metric_skew"] = h.metricSkew
 	}

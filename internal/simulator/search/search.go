@@ -122,7 +122,7 @@ func (s *searcher) historyOf(seed uint64, profiles []*profile, o *Options) (*his
 	if p.requires { // a cluster refuses such a policy for a type with standbys
 		h.standbys = 0
 	}
-	return h, nil
+	return h, s.fillToLimits(h, seed)
 }
 
 // batchSize is how many histories are played together. It is fixed, so that results do not depend on the machine.

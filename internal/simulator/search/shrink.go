@@ -61,6 +61,15 @@ func (h *history) editEvents(edit func(e *event) (keep bool)) {
 	}
 }
 
+// setShards changes the number of shards, and drops the pins of those beyond it.
+func (h *history) setShards(shards int) {
+	h.shards = shards
+	h.editEvents(func(e *event) bool {
+		e.shards = slices.DeleteFunc(slices.Clone(e.shards), func(shard int) bool { return shard >= shards })
+		return true
+	})
+}
+
 // editNodes changes the nodes of the start, and those that join.
 func (h *history) editNodes(edit func(*node)) {
 	for k := range h.nodes {
@@ -112,6 +121,8 @@ func (z *shrinker) simplify() {
 	z.try(func(h *history) { h.handoff = 0 })
 	z.try(func(h *history) { h.reconnect = 0 })
 	z.try(func(h *history) { h.metricSkew = 0 })
+	z.try(func(h *history) { h.metricMean = 0 })
+	z.try(func(h *history) { h.stoppable = false })
 	z.try(func(h *history) { h.standbys = 0 })
 	z.try(func(h *history) { h.standbys = min(h.standbys, 1) })
 	z.try(func(h *history) { h.rules = rules{} })
@@ -143,13 +154,7 @@ func (z *shrinker) dropNodes() {
 func (z *shrinker) dropShards() {
 	for passes := 0; z.best.shards-passes > max(1, z.best.shards/50); {
 		shards := (passes + z.best.shards) / 2
-		kept := z.try(func(h *history) {
-			h.shards = shards
-			h.editEvents(func(e *event) bool {
-				e.shards = slices.DeleteFunc(slices.Clone(e.shards), func(shard int) bool { return shard >= shards })
-				return true
-			})
-		})
+		kept := z.try(func(h *history) { h.setShards(shards) })
 		if !kept {
 			passes = shards
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	meanLevel  = 1000 // of a shard's metric, before its factor
+	meanLevel  = 1000 // the default of metric_mean
 	levelNoise = 0.05 // the standard deviation of one poll, as a part of the level
 )
 
@@ -43,9 +43,9 @@ func (g *generator) playMetric(k int) {
 	if g.round == 1 {
 		m.averages = queueing.NewAverages(len(m.factors))
 	}
-	m.levels = g.divide(meanLevel*float64(len(m.factors)), g.round)
+	m.levels = g.divide(g.metricMean*float64(len(m.factors)), g.round)
 	if m.ofNode {
-		m.levels = slices.Repeat([]float64{meanLevel}, len(m.factors))
+		m.levels = slices.Repeat([]float64{g.metricMean}, len(m.factors))
 	}
 	for shard, factor := range m.factors {
 		m.levels[shard] *= factor * (1 + float64(levelNoise*r.normal()))

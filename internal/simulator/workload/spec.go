@@ -15,6 +15,7 @@ type Spec struct {
 	// NodeMetrics are those of them that only nodes report. A strategy cannot tell which shard is hot by those, so they
 	// ignore the traffic, and their factors have a quarter of the skew.
 	NodeMetrics []string
+	metricMean  float64 // of a shard, before its factor
 	metricSkew  float64 // sigma of the log-normal factors
 
 	seed     float64
@@ -67,7 +68,8 @@ func Presets() []string {
 // Preset returns the workload of a name.
 func Preset(name string) (Spec, bool) {
 	s := Spec{seed: 1, rate: 20_000, sizeMiB: 64, hotShards: 6, shiftEvery: 20, burstShards: 4, burstEvery: 5,
-		thinkMs: 100, messageCost: 1, serviceRate: 1000, types: 1, metricSkew: 1}
+		thinkMs: 100, messageCost: 1, serviceRate: 1000, types: 1, metricSkew: 1,
+		metricMean: meanLevel}
 	for _, p := range presets {
 		if p.name == name {
 			p.change(&s)
@@ -98,6 +100,7 @@ var keys = []struct {
 	{"burst_share", false, 0, 100, func(s *Spec) *float64 { return &s.burstShare }},
 	{"burst_shards", true, 1, 1000, func(s *Spec) *float64 { return &s.burstShards }},
 	{"burst_every", true, 1, 100_000, func(s *Spec) *float64 { return &s.burstEvery }},
+	{"metric_mean", true, 1, 1e7, func(s *Spec) *float64 { return &s.metricMean }},
 	{"metric_skew", false, 0, 3, func(s *Spec) *float64 { return &s.metricSkew }},
 	{"callers", true, 1, 100_000, func(s *Spec) *float64 { return &s.callers }},
 	{"think_ms", false, 0, 60_000, func(s *Spec) *float64 { return &s.thinkMs }},
