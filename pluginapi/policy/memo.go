@@ -18,9 +18,11 @@ type memo struct {
 	// For pairs.
 	reservations          []reservation
 	skipped               []skip
-	failures, pausedUntil uint64 // of releases
-	quietCalls            uint64 // in a row, up to settledCalls
-	pairsFirst            bool   // the next call keeps most of its steps for pairs
+	failures, pausedUntil uint64   // of releases
+	moved                 []uint32 // the last shards to have moved since the placement was settled
+	repeats               uint64   // how many moves were of a shard among those
+	quietCalls            uint64   // in a row, up to settledCalls
+	pairsFirst            bool     // the next call keeps most of its steps for pairs
 }
 
 // A skip is a shard that the host has not moved. It is in no pair for a while, or it would block its node.
@@ -29,8 +31,8 @@ type skip struct {
 	until uint64
 }
 
-// The memo is text. Its first line has the number of shards and the single fields. A reservation or a skip follows on
-// each further line. Nodes are named, because their indexes may change.
+// The memo is text. Its first line has the number of shards, the single fields and the moved shards. A reservation
+// or a skip follows on each further line. Nodes are named, because their indexes may change.
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {
 	for _, v := range numbers {
@@ -58,11 +60,15 @@ func bit(is bool) uint64 {
 
 // encode returns nil if there is nothing to remember.
 func (m *memo) encode(s *pluginapi.Snapshot) []byte {
-	if m.known|m.waitUntil|m.failures|m.quietCalls == 0 && len(m.reservations)+len(m.skipped) == 0 && !m.pairsFirst {
+	if m.known|m.waitUntil|m.failures|m.quietCalls|bit(m.pairsFirst) == 0 &&
+		len(m.reservations)+len(m.skipped)+len(m.moved) == 0 {
 		return nil
 	}
 	b := appendNumbers(nil, uint64(len(s.Owners)), m.known, m.waitUntil, bit(m.lost), m.failures, m.pausedUntil,
-		bit(m.pairsFirst), m.quietCalls)
+		bit(m.pairsFirst), m.quietCalls, m.repeats)
+	for _, shard := range m.moved {
+		b = appendNumbers(b, uint64(shard))
+	}
 	for _, k := range m.skipped {
 		b = appendNumbers(append(b, '\n'), uint64(k.shard), k.until)
 	}
@@ -74,11 +80,15 @@ func (m *memo) encode(s *pluginapi.Snapshot) []byte {
 }
 
 func readMemo(s *pluginapi.Snapshot) memo {
-	var v [8]uint64
+	var v [9]uint64
 	header, rest, _ := strings.Cut(string(s.Memo), "\n")
-	cutNumbers(header, v[:])
+	moved := cutNumbers(header, v[:])
 	m := memo{known: v[1], waitUntil: v[2], lost: v[3] != 0, failures: min(v[4], mostFailures), pausedUntil: v[5]}
 	m.pairsFirst, m.quietCalls = v[6] != 0, min(v[7], settledCalls)
+	for m.repeats = v[8]; moved != ""; {
+		moved = cutNumbers(moved, v[1:2])
+		m.moved = append(m.moved, uint32(v[1]))
+	}
 	for count := v[0]; rest != "" && count == uint64(len(s.Owners)); { // a reshard changes what the numbers mean
 		var line string
 		line, rest, _ = strings.Cut(rest, "\n")

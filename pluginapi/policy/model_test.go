@@ -266,13 +266,13 @@ func (m *model) allocate() {
 	}
 }
 
-// settle plays until five calls in a row have had nothing to do, and reports whether that has happened.
+// settle plays until the policy has had nothing to do for long enough, and reports whether that has happened.
 func (m *model) settle(rounds int) bool {
 	for quiet, end := 0, m.round+rounds; m.round < end; {
 		quiet++
 		if m.step() {
 			quiet = 0
-		} else if quiet == 5 {
+		} else if quiet > settledCalls+2 {
 			return true
 		}
 	}

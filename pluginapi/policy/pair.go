@@ -20,6 +20,9 @@ const (
 	disruption = 4
 	// A call tries to make room for so many shards without an owner.
 	mostUnowned = 8
+	// Small gains would send the same shards from node to node. So a pair may move a shard again only for a rule, or
+	// while there is at most one such repeat for so many shards that have moved.
+	movesPerRepeat = 4
 	// There are so many possible pairs that noise keeps making one look useful. So after this many calls without a
 	// move, a placement counts as settled, and the next pair must gain twice as much. So many single moves in one plan
 	// are no noise, and unsettle it too.
@@ -31,6 +34,7 @@ type offer struct {
 	shard, broken uint32 // the rules that it breaks there
 	part          [maxLoads]float64
 	amount        [maxLoads]int64
+	moved         bool // since the placement was settled
 	searched      bool
 	alternative   int // once it is searched, the best other node with room for it
 }
@@ -57,6 +61,7 @@ type pairing struct {
 	*search
 	offers     [][]offer // by node
 	engaged    []bool    // by node; each is in one pair at a time
+	moved      []bool    // by shard, or nil
 	means      [][maxLoads]float64
 	noise      float64 // the part by which a balanced figure may be off
 	settled    bool    // the next pair has to clear higher thresholds
@@ -78,6 +83,12 @@ func (t *search) findPairs(most int) (moves []pluginapi.Move) {
 		if owner := t.s.Owners[r.shard]; owner != none {
 			e.engaged[owner], e.engaged[r.to] = true, true
 		}
+	}
+	if len(t.memo.moved) > 0 {
+		e.moved = make([]bool, len(t.at))
+	}
+	for _, shard := range t.memo.moved {
+		e.moved[int(shard)%len(t.at)] = true
 	}
 	e.reopen()
 	unowned, spent := e.unowned(), uint64(0)
@@ -129,10 +140,15 @@ func (e *pairing) needsPair(n int) bool {
 	return e.isAbove(n, 2*e.noise) || e.broken[n] != 0 || e.limitToRelieve(n) >= 0
 }
 
-// limitToRelieve is worstLimit, except that a settled placement ignores an excess that is likely to be noise.
+// limitToRelieve is worstLimit, but ignores an excess that is likely to be noise in a settled placement, and one within
+// the tolerance if the nodes together cannot meet the limit.
 func (e *pairing) limitToRelieve(n int) int {
 	r := e.worstLimit(n)
-	if r >= 0 && e.settled && e.limits[r].fill(n) < 1+e.margin(e.limits[r].measured)/4 {
+	if r < 0 {
+		return r
+	}
+	c := &e.limits[r]
+	if excess := (c.fill(n) - 1) / e.margin(c.measured); e.settled && excess < 0.25 || c.meanFill > 1 && excess < 1 {
 		return -1
 	}
 	return r
@@ -177,7 +193,7 @@ func (e *pairing) unowned() (offers []offer) {
 
 func (e *pairing) newOffer(shard, broken uint32) offer {
 	e.selectShard(shard)
-	o := offer{shard: shard, broken: broken, part: e.part}
+	o := offer{shard: shard, broken: broken, part: e.part, moved: e.moved != nil && e.moved[shard]}
 	for r := range e.limits {
 		o.amount[r] = max(e.amount[r], 0)
 	}
@@ -358,8 +374,9 @@ func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
 		if c != a {
 			back = 0
 		}
-		if net := x.amount[worst] - back; float64(net) > e.margin(l.measured)*float64(back) {
-			relief := float64(min(net, l.used[a]-l.most[a])) / l.divisor(a)
+		net, excess := x.amount[worst]-back, l.used[a]-l.most[a]
+		if float64(net) > e.margin(l.measured)*float64(back) && net >= min(excess, l.mean/4) {
+			relief := float64(min(net, excess)) / l.divisor(a)
 			gain = cost{breach: max(mends, overLimit), load: relief + float64(gain.load*tieBreak)}
 		}
 	}
@@ -367,7 +384,11 @@ func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
 		return
 	}
 	p := pair{x: x, y: y, a: a, b: b, c: c, price: e.priceOf(x, b) + e.priceOf(y, c), gain: gain}
-	factor := float64(p.price) / 2
+	repeats := bit(x.moved) + bit(y.moved)
+	if repeats > 0 && mends == 0 && (e.memo.repeats+repeats)*movesPerRepeat > uint64(len(e.memo.moved)) {
+		return
+	}
+	factor := float64(p.price*(1+repeats)) / 2
 	e.steps--
 	switch {
 	case c != a || e.exceeds(y.shard, a) == 0 && e.exceeds(x.shard, b) != 0:
@@ -411,11 +432,12 @@ func (e *pairing) disruptiveOrder(p *pair) order {
 }
 
 // isLargeGain reports whether an exchange justifies a disruption: it mends a term, or one node is far above the other.
-// An excess within the tolerance does not justify a larger one.
+// An excess within the tolerance justifies only a stop, and only if that ends it.
 func (e *pairing) isLargeGain(p *pair) bool {
-	if worst := e.worstLimit(p.a); worst >= 0 && p.gain.breach == overLimit && !e.s.Stoppable {
-		c := &e.limits[worst]
-		if c.fill(p.a) > 1+e.margin(c.measured) {
+	if r := e.worstLimit(p.a); r >= 0 && p.gain.breach == overLimit {
+		c := &e.limits[r]
+		ends := c.used[p.a]-p.x.amount[r]+p.y.amount[r] <= c.most[p.a]
+		if c.fill(p.a) > 1+e.margin(c.measured) || ends && e.s.Stoppable {
 			return true
 		}
 	} else if p.gain.breach != 0 {

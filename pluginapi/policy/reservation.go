@@ -28,7 +28,7 @@ const (
 )
 
 // These keep the memo below its limit, even if each name has 255 bytes.
-const mostReservations, mostSkips = 200, 64
+const mostReservations, mostSkips, mostMoved = 192, 64, 256
 
 type reservation struct {
 	shard, awaits uint32
@@ -87,6 +87,7 @@ func (m *memo) dropFinished(s *pluginapi.Snapshot) {
 			open = append(open, r)
 		case blocked && s.Now >= m.pausedUntil:
 			m.failures, m.pausedUntil = min(m.failures+1, mostFailures), s.Now+firstPause<<m.failures
+			m.skip(r.awaits, s.Now+secondMoveBackoff)
 		}
 	}
 	m.reservations = open
@@ -130,35 +131,4 @@ func (t *search) secondMoves(most int) (moves []pluginapi.Move) {
 		return false
 	})
 	return moves
-}
-
-// plan makes the second moves that are due, and single moves. If there is no single move, it looks for pairs.
-func (t *search) plan(limits pluginapi.MoveLimits) pluginapi.Plan {
-	most := t.s.MoveLimit(t.p.Homed, limits)
-	moves := t.secondMoves(most)
-	limits.Moves = uint64(most - len(moves))
-	all, kept := t.steps, t.steps*3/4*int(bit(t.memo.pairsFirst))
-	t.steps -= kept
-	more := t.rebalance(limits)
-	t.steps, t.memo.pairsFirst = t.steps+kept, false
-	if len(more) == 0 && len(t.limits) > 0 && len(moves) < most {
-		starved := t.steps < all*3/4
-		more = t.findPairs(most - len(moves))
-		t.memo.pairsFirst = kept == 0 && starved || kept > 0 && len(t.memo.reservations) > 0
-	}
-	moves = append(moves, more...)
-	t.countQuietCalls(len(moves))
-	return pluginapi.Plan{Moves: moves, Memo: t.memo.encode(t.s)}
-}
-
-// countQuietCalls follows a plan with so many moves. Only measured loads have noise, and only limits need pairs.
-func (t *search) countQuietCalls(moves int) {
-	m, isMeasured := &t.memo, func(c column) bool { return c.measured }
-	switch {
-	case len(t.limits) == 0 || !t.measured && !slices.ContainsFunc(t.limits, isMeasured),
-		len(m.reservations) > 0 || moves >= unsettlingMoves || moves > 0 && m.quietCalls < settledCalls:
-		m.quietCalls = 0
-	case !m.pairsFirst:
-		m.quietCalls = min(m.quietCalls+1, settledCalls)
-	}
 }

@@ -174,7 +174,9 @@ func (r *testResult) printFindings(b *strings.Builder) {
 			label = "FAIL"
 		}
 		fmt.Fprintf(b, "%s  %s\n", label, f.Result)
-		if f.Advisory {
+		if f.Advisory && f.OfPolicy {
+			b.WriteString("      note:     this only warns, even with --strict, because Drover's search chose the moves\n")
+		} else if f.Advisory {
 			b.WriteString("      note:     this only warns, even with --strict, because the strategy states no goal\n")
 		}
 		if f.File != "" {

@@ -101,7 +101,11 @@ func (j *Judge) report(name finding.Name, detail string) {
 	}
 }
 
-func (j *Judge) isAdvisory(name finding.Name) bool { return !j.hasGoal && name.NeedsGoal() }
+// isAdvisory reports whether a finding only warns. The surplus moves of a policy are those of our search, which its
+// author cannot mend.
+func (j *Judge) isAdvisory(name finding.Name) bool {
+	return !j.hasGoal && name.NeedsGoal() || j.isPolicy && name == finding.NeedlessMoves
+}
 
 // askGoal returns the goal for the last input, or nil if the strategy states none. ok is false if the call has failed.
 // A timeout depends on how busy the machine is, so it is no finding.

@@ -1,0 +1,52 @@
+package policy
+
+import (
+	"slices"
+
+	"github.com/droverhq/drover/pluginapi"
+)
+
+// plan makes the second moves that are due, and single moves. If there is no single move, it looks for pairs.
+func (t *search) plan(limits pluginapi.MoveLimits) pluginapi.Plan {
+	most := t.s.MoveLimit(t.p.Homed, limits)
+	moves := t.secondMoves(most)
+	limits.Moves = uint64(most - len(moves))
+	all, kept := t.steps, t.steps*3/4*int(bit(t.memo.pairsFirst))
+	t.steps -= kept
+	more := t.rebalance(limits)
+	t.steps, t.memo.pairsFirst = t.steps+kept, false
+	if len(more) == 0 && len(t.limits) > 0 && len(moves) < most {
+		starved := t.steps < all*3/4
+		more = t.findPairs(most - len(moves))
+		t.memo.pairsFirst = kept == 0 && starved || kept > 0 && len(t.memo.reservations) > 0
+	}
+	moves = append(moves, more...)
+	t.remember(moves)
+	return pluginapi.Plan{Moves: moves, Memo: t.memo.encode(t.s)}
+}
+
+// remember notes which shards a plan moves, and whether the placement has settled. Only limits need pairs, and only
+// measured loads have noise.
+func (t *search) remember(moves []pluginapi.Move) {
+	m, isMeasured := &t.memo, func(c column) bool { return c.measured }
+	if len(t.limits) == 0 || !t.measured && !slices.ContainsFunc(t.limits, isMeasured) {
+		m.quietCalls, m.moved, m.repeats = 0, nil, 0
+		return
+	}
+	switch {
+	case len(m.reservations) > 0 || len(moves) >= unsettlingMoves || len(moves) > 0 && m.quietCalls < settledCalls:
+		m.quietCalls = 0
+	case !m.pairsFirst:
+		m.quietCalls = min(m.quietCalls+1, settledCalls)
+	}
+	for _, move := range moves[max(len(moves)-mostMoved, 0):] {
+		if slices.Contains(m.moved, move.Shard) {
+			m.repeats++
+		} else {
+			m.moved = append(m.moved, move.Shard)
+		}
+	}
+	if m.quietCalls == settledCalls || len(m.moved) > mostMoved { // so many moves leave room for some repeats
+		m.moved, m.repeats = nil, 0
+	}
+}
