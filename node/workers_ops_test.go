@@ -55,7 +55,7 @@ func (p *poller) RoundTrip(r *http.Request) (*http.Response, error) {
 	return p.RoundTripper.RoundTrip(r)
 }
 
-func (f *fleet) startPoller(name, zone string) *poller {
+func (f *fleet) startPoller(name, zone string, edits ...func(*worker.Config)) *poller {
 	p := &poller{RoundTripper: bubble.Client(f.t).Transport}
 	c := worker.Config{
 		Type: "poller", Name: name, Zone: zone, Address: name + ":9000", Tags: map[string]string{"rack": "<r1>"},
@@ -77,6 +77,9 @@ func (f *fleet) startPoller(name, zone string) *poller {
 	}
 	for _, m := range f.all() {
 		c.Addresses = append(c.Addresses, m.addr.HTTP)
+	}
+	for _, edit := range edits {
+		edit(&c)
 	}
 	w, err := worker.New(c)
 	require.NoError(f.t, err)

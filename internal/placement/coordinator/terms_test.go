@@ -33,6 +33,7 @@ type modules struct {
 	noTerms bool // no terms can be had
 	hides   bool // the policy exports no terms
 	reads   int
+	memo    []byte // of one of namedPolicies
 	traps   string // the node for which its Require cannot be evaluated
 	// probe, if set, is the result for a policy that exports no terms.
 	probe func(*pluginapi.Snapshot) protocol.RequireStatus
@@ -52,6 +53,9 @@ func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *sch
 	switch {
 	case s.noTerms:
 		return nil
+	case namedPolicies[spec.Digest] != nil:
+		terms, _ := namedPolicies[spec.Digest].(pluginapi.TermStater).Terms(in)
+		return scheduler.TermsOf(terms.List)
 	case !isPolicy(spec):
 		return &scheduler.Terms{Status: protocol.RequireAbsent}
 	case s.probe != nil:
@@ -70,6 +74,13 @@ func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *sch
 func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
 	ev.Ask = ask.Ask
 	strategy := answer(specOf("leastshard"))
+	named := namedPolicies[ask.Spec.Digest]
+	if named != nil {
+		ev.Terms, ask.Input.Memo = s.terms(ask.Spec, ask.Input), s.memo
+		if !s.ignores {
+			strategy = named
+		}
+	}
 	if isPolicy(ask.Spec) {
 		if s.probe == nil {
 			ev.Terms = s.terms(ask.Spec, ask.Input)
@@ -79,14 +90,14 @@ func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
 		}
 	}
 	switch {
-	case isPolicy(ask.Spec) && (s.fails || s.traps != "" && slices.ContainsFunc(ask.Input.Candidates, func(n int) bool {
-		return ask.Input.Nodes[n].Name == s.traps
-	})):
+	case named != nil && s.fails, isPolicy(ask.Spec) && (s.fails || s.traps != "" &&
+		slices.ContainsFunc(ask.Input.Candidates, func(n int) bool { return ask.Input.Nodes[n].Name == s.traps })):
 		ev.Failure = &StrategyFailure{Verdict: "trap"}
 	case ask.Op == pluginapi.OpAllocate:
 		ev.Homes, _ = strategy.Allocate(ask.Input, ask.Shards)
 	default:
 		ev.Plan, _ = strategy.Rebalance(ask.Input)
+		s.memo = ev.Plan.Memo
 	}
 	return ev
 }

@@ -85,3 +85,11 @@ func TestSplitHalvesMetrics(t *testing.T) {
 	assert.Equal(t, []uint32{4, 3}, c.input().Load.Metric("players"))
 	assert.Equal(t, []uint32{none, none}, c.input().Load.Metric("lost"))
 }
+
+func TestWaitingShardKeepsItsMetrics(t *testing.T) {
+	c := newCluster(t)
+	c.Restore(c.now, &protocol.LoadBackup{Metrics: []protocol.Metric{players(protocol.ShardValue{Shard: 1, Value: 9})}})
+	c.now = c.now.Add(time.Hour)
+	c.reportMetrics(a)
+	assert.Equal(t, []uint32{none, 9}, c.input().Load.Metric("players"))
+}

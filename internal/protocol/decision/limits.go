@@ -94,15 +94,15 @@ func (l *limit) of(shard uint32) uint64 {
 	return uint64(l.values[shard])
 }
 
-// Exceeded returns the label of the first limit over which a shard would take a node, or "". One that adds nothing
-// fits anywhere.
+// Exceeded returns the label of the first limit over which a shard would take a node, or which the node
+// exceeds already. Otherwise it returns "".
 func (ls *Limits) Exceeded(shard uint32, node int) string {
 	if node == pluginapi.NoTarget || node == ls.in.OwnerOf(shard) {
 		return ""
 	}
 	for k := range ls.list {
 		l := &ls.list[k]
-		if v := l.of(shard); v > 0 && l.used[node]+v > l.most[node] {
+		if l.term.Selects(shard) && l.used[node]+l.of(shard) > l.most[node] {
 			return l.label
 		}
 	}

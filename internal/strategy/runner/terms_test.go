@@ -37,6 +37,12 @@ type anywhere struct{}
 
 func (anywhere) Policy(*policy.Config) policy.Policy { return policy.Policy{} }
 
+type twoEach struct{}
+
+func (twoEach) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Limit: []policy.Limit{{Of: policy.Shards, Hard: true, Most: policy.Each(2)}}}
+}
+
 func TestReadTerms(t *testing.T) {
 	eu, noUS := policy.Strategy[onlyEU]{}, policy.Strategy[notUS]{}
 	for name, c := range map[string]struct {
@@ -46,6 +52,7 @@ func TestReadTerms(t *testing.T) {
 		rules    int
 	}{
 		"a policy":                 {policy.Strategy[onlyEU]{}, "us", protocol.RequirePresent, 1},
+		"a hard limit":             {policy.Strategy[twoEach]{}, "us", protocol.RequireLimited, 0},
 		"without Require":          {policy.Strategy[anywhere]{}, "us", protocol.RequireAbsent, 0},
 		"without terms or a goal":  {struct{ pluginapi.Strategy }{hash.Strategy{}}, "us", protocol.RequireAbsent, 0},
 		"old, all hosts permitted": {goalOnly{eu, eu}, "eu", protocol.RequirePresent, 0},
@@ -68,7 +75,8 @@ func TestReadTerms(t *testing.T) {
 				assert.Equal(t, c.want, terms.Status, hosts)
 				assert.Equal(t, terms, s.readTerms(l, strategy, &coordinator.AskTerms{Input: in}), "without replicas")
 				assert.Len(t, terms.Require, c.rules)
-				assert.Equal(t, c.rules > 0, s.termsOf(l, strategy, in) != nil, "only a Require goes with decisions")
+				assert.Equal(t, terms.Bind(), s.termsOf(l, strategy, in) != nil, "only those go with decisions")
+				assert.Equal(t, c.rules > 0 || c.want == protocol.RequireLimited, terms.Bind())
 			}
 		})
 	}

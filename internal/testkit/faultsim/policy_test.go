@@ -82,11 +82,11 @@ func TestPolicyMutations(t *testing.T) {
 		off  scheduler.Mutations
 		from uint64 // a seed that has noticed it, which saves the search
 	}{
-		"unread terms": {scheduler.Mutations{Unread: true}, 3},
+		"unread terms": {scheduler.Mutations{Unread: true}, 9},
 		"move":         {scheduler.Mutations{PolicyMove: true}, 3},
-		"allocation":   {scheduler.Mutations{PolicyHome: true}, 116},
-		"operator":     {scheduler.Mutations{Operator: true}, 1},
-		"rollback":     {scheduler.Mutations{Rollback: true}, 3},
+		"allocation":   {scheduler.Mutations{PolicyHome: true}, 185},
+		"operator":     {scheduler.Mutations{Operator: true}, 2},
+		"rollback":     {scheduler.Mutations{Rollback: true}, 4},
 		"hard limit":   {scheduler.Mutations{HardLimit: true}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,0 +1,186 @@
+package coordinator
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/pluginapi/policy"
+	"github.com/droverhq/drover/sharding"
+)
+
+// roomForFive allows a cost of 55 on a worker, or 1000 if its name is "large".
+type roomForFive struct{}
+
+func (roomForFive) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Limit: []policy.Limit{{Name: "memory", Of: "cost", Hard: true,
+		Most: func(n *pluginapi.Node) uint64 { return map[bool]uint64{false: 55, true: 1000}[n.Name == "large"] },
+	}}}
+}
+
+type evenCost struct{}
+
+func (evenCost) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Balance: []policy.Load{{Of: "cost"}}}
+}
+
+// namedPolicies are strategies that modules runs with a memo.
+var namedPolicies = map[[32]byte]pluginapi.Strategy{
+	specOf("five").Digest: policy.Strategy[roomForFive]{}, specOf("five too").Digest: policy.Strategy[roomForFive]{},
+	specOf("cost").Digest: policy.Strategy[evenCost]{},
+}
+
+// newLimitedRig has 4 shards on each of the workers w1, w2 and w3. Each costs 10.
+func newLimitedRig(t *testing.T, strategy string, edit func(*protocol.WorkerSettings)) *ruledRig {
+	r := &ruledRig{newWorkerRig(t, 12, edit), map[string]*testWorker{}}
+	r.readTerms()
+	r.m.cfg.MonitorStrategies, r.settings.Metrics = true, []string{"cost"}
+	g := r.workerType("t", 12)
+	g.Findings.Enforce = true
+	r.file(g)
+	for _, name := range []string{"w1", "w2", "w3"} {
+		r.join(name)
+	}
+	r.run(3 * workerLease)
+	r.swap(strategy)
+	r.run(workerLease)
+	require.Equal(t, 12, r.running())
+	return r
+}
+
+func (r *ruledRig) join(name string) {
+	r.named[name] = r.add(name)
+	r.named[name].load = func(uint32) float64 { return 10 }
+}
+
+func (r *ruledRig) shardsOn(name string) (shards []uint32) {
+	for shard := range uint32(12) {
+		if r.owner(int(shard)) == name {
+			shards = append(shards, shard)
+		}
+	}
+	return shards
+}
+
+// runWithin fails as soon as w1 or w2 has more than five shards.
+func (r *ruledRig) runWithin(d time.Duration) {
+	r.Helper()
+	for end := r.at.Add(d); r.at < end; {
+		r.tick()
+		require.LessOrEqual(r, max(len(r.shardsOn("w1")), len(r.shardsOn("w2"))), 5)
+	}
+}
+
+func TestShardsWaitForRoom(t *testing.T) {
+	for name, fault := range map[string]modules{"a policy": {}, "a trap": {fails: true}, "ignored": {ignores: true}} {
+		t.Run(name, func(t *testing.T) {
+			r := newLimitedRig(t, "five", nil)
+			*r.modules = fault
+			r.named["w3"].silent = true
+			r.runWithin(2 * time.Minute)
+			assert.Equal(t, 10, r.running())
+			assert.Equal(t, fault.fails, len(r.m.Findings("t")) > 0, "only failed calls are a finding")
+			assert.Contains(t, r.m.Obstacles("t", sharding.ShardID(r.shardsOn("")[0])).Blocked, `hard Limit "memory"`)
+
+			r.failOver() // the new leader has no figures at first
+			r.runWithin(time.Minute)
+			r.join("w4")
+			r.runWithin(time.Second)
+			assert.Equal(t, 12, r.running())
+			assert.Equal(t, "five", r.active(), "leastshard has no limit")
+		})
+	}
+}
+
+func TestRollbackKeepsAHardLimit(t *testing.T) {
+	r := newLimitedRig(t, "five", nil)
+	r.swap("five too")
+	r.modules.fails = true
+	r.run(time.Minute)
+	assert.Equal(t, "five", r.active())
+}
+
+func TestOperatorsObeyAHardLimit(t *testing.T) {
+	r := newLimitedRig(t, "five", nil)
+	move := func(from string) Request { return MoveShard{"t", sharding.ShardID(r.shardsOn(from)[0]), "w1"} }
+	proposed := r.step(Requested{ID: 1, Request: move("w2")})
+	refusal := of[Answer](r.step(Requested{ID: 2, Request: move("w3")}))[0]
+	assert.Contains(t, refusal.Err, `hard Limit "memory"`, "the first move is on its way into the log")
+	r.commit(proposed)
+	assert.Equal(t, CodeRefused, r.ask(move("w3")).Code, "and now in progress")
+	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w3")[0]), "w1"}).Code)
+	assert.Empty(t, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w1")[0]), "w1"}).Err, "it is there already")
+}
+
+func TestPinnedShardsWaitForRoom(t *testing.T) {
+	r := newLimitedRig(t, "leastshard", nil)
+	r.named["w3"].hangs = true // so the pins are still to be followed after the swap
+	for _, shard := range r.shardsOn("w3") {
+		require.Empty(t, r.ask(MoveShard{"t", sharding.ShardID(shard), "w2"}).Err)
+		require.Empty(t, r.ask(PinShard{"t", sharding.ShardID(shard), "w1"}).Err)
+	}
+	r.swap("five")
+	r.named["w3"].silent = true
+	r.until(func() bool { return len(r.shardsOn("w3")) == 0 })
+	r.runWithin(time.Minute)
+	assert.Len(t, r.shardsOn("w1"), 5)
+}
+
+func TestLessPreferredWorkersTakeWhatDoesNotFit(t *testing.T) {
+	r := newLimitedRig(t, "five", nil)
+	for _, w := range r.named {
+		w.silent = true
+	}
+	for _, name := range []string{"w1", "large"} {
+		r.join(name)
+		r.named[name].call.Zone = name
+	}
+	rule := protocol.SetRule{Type: "t", Rule: protocol.RulePrefer, Selectors: []string{"zone=w1"}}
+	require.Empty(t, r.ask(SetRule{Body: rule}).Err)
+	r.runWithin(time.Minute)
+	assert.Equal(t, []int{5, 7}, []int{r.named["w1"].shards(), r.named["large"].shards()})
+}
+
+// heat makes two shards of w1 cost 100.
+func (r *ruledRig) heat() (hot []uint32) {
+	hot = r.shardsOn("w1")[:2]
+	for _, w := range r.named {
+		w.load = func(shard uint32) float64 { return map[bool]float64{false: 10, true: 100}[slices.Contains(hot, shard)] }
+	}
+	return hot
+}
+
+// At this start rate, the window has room for one move.
+func TestExchangeByRelease(t *testing.T) {
+	r := newLimitedRig(t, "cost", func(s *protocol.WorkerSettings) { s.MaxShards, s.StartEvery = 4, 1_000_000 })
+	assert.True(t, r.input.Stoppable)
+	assert.EqualValues(t, 4, r.input.MaxShards)
+	hot := r.heat()
+	r.named["w2"].hangs, r.named["w3"].hangs, r.notes = true, true, nil
+	r.until(func() bool { return len(r.shardsOn("")) > 0 })
+	assert.Len(t, r.input.Busy, 1, "the other shard has begun to stop at the same time")
+	r.run(5 * time.Second)
+	require.Len(t, r.shardsOn(""), 1)
+
+	r.named["w2"].hangs, r.named["w3"].hangs = false, false
+	r.until(func() bool { return len(r.m.StrategyInput("t").Busy) == 0 })
+	assert.Less(t, r.until(func() bool { return r.running() == 12 }), 1500*time.Millisecond)
+	assert.NotEqual(t, r.owner(int(hot[0])), r.owner(int(hot[1])))
+	assert.False(t, slices.ContainsFunc(r.notes, func(n Note) bool { return n.Level == Warn }), "%v", r.notes)
+}
+
+func TestReleasedShardIsAskedForWhenItsPartnerStops(t *testing.T) {
+	r := newLimitedRig(t, "cost", func(s *protocol.WorkerSettings) { s.MaxShards = 4 })
+	r.m.schedulers.RebalanceInterval = time.Minute
+	r.heat()
+	r.named["w2"].hangs, r.named["w3"].hangs = true, true
+	r.until(func() bool { return len(r.shardsOn("")) > 0 })
+	r.run(time.Second)
+	r.named["w2"].hangs, r.named["w3"].hangs = false, false
+	assert.Less(t, r.until(func() bool { return r.running() == 12 }), time.Second)
+}
