@@ -60,7 +60,7 @@ func (f *policyFleet) join(name, zone string, stopping time.Duration) *poller {
 	}
 	return f.startPoller(name, zone, func(c *worker.Config) {
 		c.Handle = func(ctx context.Context, s *worker.Shard) error {
-			id := sharding.ShardID(s.ID)
+			id := s.ID()
 			count(1, id)
 			defer count(-1, id)
 			for ctx.Err() == nil {
@@ -110,9 +110,11 @@ func TestFullWorkersExchangeHotShards(t *testing.T) {
 		require.NoError(t, f.stop(f.leader()))
 
 		require.Eventually(t, func() bool {
-			return !slices.ContainsFunc([]sharding.NodeID{"w1", "w2", "w3"}, func(name sharding.NodeID) bool {
-				return !slices.ContainsFunc(f.shardsOn(name), func(s sharding.ShardID) bool { return slices.Contains(hot, s) })
-			})
+			owners := map[sharding.NodeID]bool{}
+			for _, shard := range hot {
+				owners[f.leader().data.Record("poller", shard).Owner.Node] = true
+			}
+			return owners["w1"] && owners["w2"] && owners["w3"]
 		}, 3*time.Minute, time.Second, "each worker gets one hot shard")
 		f.leader().awaitPollers(t, 4, 4, 4)
 		f.assertHarmless(4)
@@ -140,7 +142,7 @@ func TestSurvivorsStayWithinAHardLimit(t *testing.T) {
 		assert.Contains(t, x.Blocked, `hard Limit "memory"`)
 		_, err := client.Call(t.Context(), m.api(t), spec.MoveShard,
 			spec.PlaceRequest{Type: "poller", Shard: waiting[0], Node: "w1"})
-		assert.Contains(t, errorAs[*problem.Error](t, err).Error(), `hard Limit "memory"`)
+		requireProblem(t, err, problem.Conflict, `hard Limit "memory"`)
 
 		f.join("w4", "small", 0)
 		m.awaitPollers(t, 4, 4, 4)

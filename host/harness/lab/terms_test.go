@@ -26,7 +26,8 @@ type careless struct {
 
 func TestHardLimitIsJudged(t *testing.T) {
 	settle := func(s pluginapi.Strategy) *lab.Run {
-		run, err := lab.Simulate(t.Context(), lab.Native("five", s), lab.NewCluster(3, 12).Even().Stoppable(), lab.Options{
+		c := lab.NewCluster(3, 12).Even().Stoppable()
+		run, err := lab.Simulate(t.Context(), lab.Native("five", s), c, lab.Options{
 			Rounds: 200, Settle: &lab.Settle{}, Events: []lab.Event{{Round: 2, Kind: lab.Crash, Node: "c"}},
 		})
 		require.NoError(t, err)

@@ -41,7 +41,8 @@ impl Strategy for Probe {
     }
 
     fn rebalance(s: &Snapshot, plan: &mut Plan) -> Result<(), Error> {
-        plan.remember(if s.stoppable { Box::leak(Box::new(s.max_shards.to_le_bytes())) } else { s.memo });
+        let most = s.max_shards.to_le_bytes();
+        plan.remember(if s.stoppable { &most } else { s.memo });
         let (u, b) = (s.config.uint("u", 7)?, s.config.bool("b", true)?);
         plan.reason = Some(say(&[s.config.text("größe", "default")?]));
         plan.push(Move { shard: (u >> 32) as u32, target: Some(u as u32 >> 1), reason: plan.reason });

@@ -97,6 +97,27 @@ func TestShardsWaitForRoom(t *testing.T) {
 	}
 }
 
+// By the mean of the only known figure, both workers would have room.
+func TestNewLeaderWaitsForTheFiguresOfANode(t *testing.T) {
+	r := newLimitedRig(t, "five", nil)
+	r.named["w3"].silent = true
+	r.runWithin(time.Minute)
+	small := protocol.ShardValue{Shard: sharding.ShardID(r.shardsOn("")[0]), Value: 6}
+	r.failOver()
+	r.m.loads.Restore(r.at, &protocol.LoadBackup{
+		Metrics: []protocol.Metric{{Type: "t", Name: "cost", Shards: []protocol.ShardValue{small}}},
+	})
+	r.named["w1"].nextAt, r.named["w2"].nextAt = r.at, r.at
+	load := r.named["w1"].load
+	r.named["w1"].load, r.named["w1"].call.Load, r.named["w2"].load, r.named["w2"].call.Load = nil, nil, nil, nil
+	r.runWithin(2 * time.Second)
+	r.named["w1"].load, r.named["w2"].load = load, load
+	r.named["w1"].nextAt, r.named["w2"].nextAt = r.at, r.at
+	r.tick()
+	r.named["w1"].nextAt, r.named["w2"].nextAt = r.at.Add(time.Second), r.at.Add(time.Second)
+	r.runWithin(time.Minute)
+}
+
 func TestRollbackKeepsAHardLimit(t *testing.T) {
 	r := newLimitedRig(t, "five", nil)
 	r.swap("five too")
@@ -150,7 +171,7 @@ func TestLessPreferredWorkersTakeWhatDoesNotFit(t *testing.T) {
 func (r *ruledRig) heat() (hot []uint32) {
 	hot = r.shardsOn("w1")[:2]
 	for _, w := range r.named {
-		w.load = func(shard uint32) float64 { return map[bool]float64{false: 10, true: 100}[slices.Contains(hot, shard)] }
+		w.load = func(i uint32) float64 { return map[bool]float64{false: 10, true: 100}[slices.Contains(hot, i)] }
 	}
 	return hot
 }

@@ -20,7 +20,8 @@ import (
 const (
 	// figuresLast is how long the figures of a call are used before they are read again.
 	figuresLast = time.Second
-	// firstFigures is how long a new leader waits for any figure of a hard limit. The owners have yet to report.
+	// firstFigures is how long a new leader waits for the figures of a node's shards. The few that it has
+	// from its predecessor would give a misleading mean.
 	firstFigures = 5 * time.Second
 )
 
@@ -99,9 +100,9 @@ func (r *Rules) Exceeded(i uint32, who sharding.Member) string {
 	return r.limits().Exceeded(i, r.nodeOf(who))
 }
 
-// awaitsFigures reports whether this leader is too new to check a hard limit.
-func (r *Rules) awaitsFigures() bool {
-	return r.hasLimits() && r.view.Now() < r.usage.awaitUntil && r.limits().Unmeasured
+// awaitsFigures reports whether this leader is too new to check a hard limit on a member.
+func (r *Rules) awaitsFigures(who sharding.Member) bool {
+	return r.hasLimits() && r.view.Now() < r.usage.awaitUntil && r.limits().LacksFigures(r.nodeOf(who))
 }
 
 // fits reports whether a shard may be given to a node of a call.

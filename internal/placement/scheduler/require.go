@@ -276,7 +276,7 @@ func (r *Rules) of(i uint32) string {
 
 // Knows reports whether it is known if a shard is permitted on a member.
 func (r *Rules) Knows(i uint32, who sharding.Member) bool {
-	return r.PermitsAll() || r.hasAny() && !r.awaitsFigures() &&
+	return r.PermitsAll() || r.hasAny() && !r.awaitsFigures(who) &&
 		(r.terms.selecting(i) == 0 && !r.hasLimits() || r.evaluated(who) != nil)
 }
 
@@ -285,7 +285,7 @@ const reasonUnread = "the leader has yet to read from the strategy's module whet
 // refusal returns why a shard may not be given to a member now, or "".
 func (r *Rules) refusal(i uint32, who sharding.Member) string {
 	switch {
-	case r.awaitsFigures():
+	case r.awaitsFigures(who):
 		return "the leader is new, and waits for the figures of the policy's hard limit"
 	case !r.Knows(i, who):
 		r.deferred, r.dirty = true, true

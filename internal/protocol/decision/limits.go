@@ -12,8 +12,8 @@ import (
 type Limits struct {
 	in   *pluginapi.Snapshot
 	list []limit
-	// Unmeasured says that a hard limit is not checked, because none of its shards has a figure.
-	Unmeasured bool
+	// unmeasured says that a hard limit is not checked, because none of its shards has a figure.
+	unmeasured bool
 }
 
 type limit struct {
@@ -22,6 +22,7 @@ type limit struct {
 	values     []uint32 // by shard; nil if each counts as the mean
 	mean       uint64
 	used, most []uint64 // by node
+	guessed    []bool   // by node: it owns a shard that counts as the mean
 }
 
 // HardLimits counts the shards of a snapshot against those of its terms that are hard limits.
@@ -41,7 +42,7 @@ func HardLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *Limits {
 			l.label = t.Kind.Label(t.Name, index)
 			ls.list = append(ls.list, l)
 		}
-		ls.Unmeasured = ls.Unmeasured || !measured
+		ls.unmeasured = ls.unmeasured || !measured
 	}
 	for shard := 0; shard < len(in.Owners) && ls.list != nil; shard++ {
 		ls.add(uint32(shard), in.OwnerOf(uint32(shard)))
@@ -54,6 +55,7 @@ func HardLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *Limits {
 
 func readLimit(t *pluginapi.Term, in *pluginapi.Snapshot) (l limit, measured bool) {
 	l = limit{term: t, mean: 1, used: make([]uint64, len(t.Nodes)), most: slices.Clone(t.Nodes)}
+	l.guessed = make([]bool, len(t.Nodes))
 	shift, factor := 0, uint64(1)
 	switch t.Of {
 	case "#shards":
@@ -76,8 +78,12 @@ func readLimit(t *pluginapi.Term, in *pluginapi.Snapshot) (l limit, measured boo
 	}
 	var total, known uint64
 	for shard, v := range l.values {
-		if v != pluginapi.UnknownLoad && t.Selects(uint32(shard)) {
+		switch owner := in.Owners[shard]; {
+		case !t.Selects(uint32(shard)):
+		case v != pluginapi.UnknownLoad:
 			total, known = total+uint64(v), known+1
+		case owner != pluginapi.NoOwner:
+			l.guessed[owner] = true
 		}
 	}
 	l.mean = total / max(known, 1)
@@ -107,6 +113,12 @@ func (ls *Limits) Exceeded(shard uint32, node int) string {
 		}
 	}
 	return ""
+}
+
+// LacksFigures reports whether a hard limit has no figure at all, or none for a shard that a node owns.
+func (ls *Limits) LacksFigures(node int) bool {
+	return ls.unmeasured || node != pluginapi.NoTarget &&
+		slices.ContainsFunc(ls.list, func(l limit) bool { return l.guessed[node] })
 }
 
 // FirstExceeded adds the moves of a decision in order, up to the first that exceeds a limit. A pin is not the

@@ -24,7 +24,9 @@ func TestHardLimits(t *testing.T) {
 		"selected": {of: "#shards", shards: []byte{0b110}, needs: [2]uint64{2, 2}},
 		"a metric": {of: "heap", load: metric(10, 30, 5), needs: [2]uint64{45, 35}},
 		"the mean": {of: "heap", load: metric(10, 30, unknown), needs: [2]uint64{60, 50}},
-		"traffic":  {of: "#traffic", load: pluginapi.ShardLoads{RateSlow: []uint32{1000, 1500, 1}}, needs: [2]uint64{3, 2}},
+		"traffic": {
+			of: "#traffic", load: pluginapi.ShardLoads{RateSlow: []uint32{1000, 1500, 1}}, needs: [2]uint64{3, 2},
+		},
 		"bytes": {
 			of: "#bytes", load: pluginapi.ShardLoads{Bytes: []uint64{1024, 4095, pluginapi.UnknownBytes}},
 			needs: [2]uint64{6 << 10, 5 << 10},
@@ -42,7 +44,7 @@ func TestHardLimits(t *testing.T) {
 		}
 		for node, most := range c.needs {
 			assert.Empty(t, under(most).Exceeded(2, node), name)
-			assert.Equal(t, most == 0, under(most).Unmeasured, name)
+			assert.Equal(t, most == 0, under(most).LacksFigures(node), name)
 			if most > 0 {
 				assert.Equal(t, "Limit 2", under(most-1).Exceeded(2, node), name)
 			}
