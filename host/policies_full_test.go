@@ -54,9 +54,7 @@ func TestPoliciesFitTheDefaultFuelOnFullNodes(t *testing.T) {
 				in, most, moves := fullCluster(nodes), int64(0), 0
 				for range 6 {
 					res := s.Call(t.Context(), pluginapi.OpRebalance, in, nil, 0)
-					if res.Err != nil {
-						t.Errorf("%s, %d nodes: %v", name, nodes, res.Err)
-					}
+					require.NoError(t, res.Err, "%s, %d nodes", name, nodes)
 					most, moves = max(most, 100**res.Record.Fuel/res.Record.FuelLimit), moves+len(res.Plan.Moves)
 					in.Memo, in.Seed = res.Plan.Memo, in.Seed*31+7919
 					for _, m := range res.Plan.Moves {
@@ -64,9 +62,8 @@ func TestPoliciesFitTheDefaultFuelOnFullNodes(t *testing.T) {
 					}
 				}
 				_, err := s.Goal(t.Context(), in)
-				if err != nil {
-					t.Errorf("goal of %s, %d nodes: %v", name, nodes, err)
-				}
+				require.NoError(t, err, "%s, %d nodes", name, nodes)
+				require.Positive(t, moves, "%s, %d nodes", name, nodes)
 				t.Logf("%s, %d nodes: %d%% of the fuel, %d moves", name, nodes, most, moves)
 			}
 			require.NoError(t, s.Close(t.Context()))

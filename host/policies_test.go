@@ -219,7 +219,7 @@ func allAnswers(t *testing.T, s *host.Strategy, in *pluginapi.Snapshot, shards [
 }
 
 // manualPolicies are those whose fuel docs/strategies/policies.md lists.
-var manualPolicies = []string{"metric", "both", "apart", "four", "spread"}
+var manualPolicies = []string{"metric", "both", "apart", "four", "zones"}
 
 func TestPoliciesFitTheDefaultFuel(t *testing.T) {
 	eachLanguage(t, func(t *testing.T, l examples.Language) {

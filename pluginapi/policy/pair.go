@@ -367,7 +367,7 @@ func (e *pairing) balanceGain(x, y *offer, a, b, c int) (gain float64) {
 // weigh keeps a pair if it is the best so far. mends is by how much it lessens the broken rules of x, and worst the
 // limit that a is over.
 func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
-	e.steps -= len(e.loads)
+	e.steps -= 1 + len(e.loads)
 	gain := cost{breach: mends, load: e.balanceGain(x, y, a, b, c)}
 	if worst >= 0 {
 		l, back := &e.limits[worst], y.amount[worst]
@@ -389,12 +389,12 @@ func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
 		return
 	}
 	factor := float64(p.price*(1+repeats)) / 2
-	e.steps--
+	e.steps -= 1 + len(e.limits)
 	switch {
-	case c != a || e.exceeds(y.shard, a) == 0 && e.exceeds(x.shard, b) != 0:
+	case c != a:
 	case e.exceeds(x.shard, b) == 0:
 		p.order = xFirst
-	default:
+	case e.exceeds(y.shard, a) != 0:
 		factor *= disruption
 		p.order = e.disruptiveOrder(&p)
 	}

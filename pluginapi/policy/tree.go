@@ -20,6 +20,9 @@ const baseSteps, stepsPerNode = 40_000, 40
 // plainStep is the weight of a step with two loads or limits. Further terms make each step cost more, so there are fewer.
 const plainStep = 7
 
+// shardsPerStep is how many shards of an extra pass take a step from the call.
+const shardsPerStep = 16
+
 // tieBreak scales the balanced loads where a limit is broken, so that they decide only between equally full nodes.
 const tieBreak = 1e-6
 
@@ -99,8 +102,18 @@ func newSearch(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *search {
 	}
 	weight := max(plainStep-2+len(t.loads)+len(t.limits)+3*len(t.spreads), plainStep)
 	t.base, t.perNode = baseSteps*plainStep/weight, stepsPerNode*plainStep/weight
+	t.base -= min(len(t.at)*t.extraPasses()/shardsPerStep, t.base/2)
 	t.steps = t.base + t.perNode*n
 	return t
+}
+
+// extraPasses estimates how often the terms that select or group shards make a call go through all of them.
+func (t *state) extraPasses() int {
+	passes := 2*len(t.spreads) + int(bit(t.special != nil))
+	for r := range t.limits {
+		passes += int(bit(t.limits[r].only != nil))
+	}
+	return passes
 }
 
 // build makes the tree of some nodes. Similar ones are neighbours, which keeps the bounds tight.

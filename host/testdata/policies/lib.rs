@@ -50,6 +50,7 @@ fn policy(settings: &mut Settings) -> Policy {
             .price(|s, i, to| 1 + (s.owners.at(i as usize).unwrap() + to) as u64 % 2 * 3)
             .budget(10),
         "hard" => p.balance("tick_us").limit("players", |n| 120 * n.weight).hard().named("seats"),
+        "zones" => p.spread(|n| n.zone).grouped(|s| s / 3),
         "spread" => p.spread(|n| n.zone).grouped(|s| s / 3).named("zones").spread_for(|s| s % 8 == 0, |n| n.name),
         "misspelt" => p.balance("#requests"),
         "tiers" => p

@@ -77,6 +77,7 @@ static void strategy_policy(drover_policy *p) {
 	if (drover_is(name, "video")) b[0] = (drover_balance){"cpu_us", gpus}, b[1].of = "heap_kb";
 	if (drover_is(name, "retire")) p->prefer[0].nodes = on_demand, p->price = across, p->budget = 10;
 	if (drover_is(name, "hard")) b[0].of = "tick_us", l[0] = (drover_limit){"players", players, 0, "seats", 1};
+	if (drover_is(name, "zones")) p->spread[0] = (drover_spread){triple, drover_zone};
 	if (drover_is(name, "spread")) {
 		p->spread[0] = (drover_spread){triple, drover_zone, 0, "zones"}, p->spread[1].shards = zeroth;
 	}

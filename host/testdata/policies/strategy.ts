@@ -82,6 +82,7 @@ function named(name: string, percent: u64): Policy {
       limit: [{ load: "players", most: (n: Node): u64 => 120 * n.weight, name: "seats", hard: true }],
     };
   }
+  if (name == "zones") return { spread: [{ group: (s: u32): u32 => s / 3, by: (n: Node): Text => n.zone }] };
   if (name == "spread") {
     return {
       spread: [

@@ -153,6 +153,7 @@ func (r *Report) String() string {
 	distance := fmt.Sprintf("%.0f%% of the %s would have to move", max(100*r.Distance, 1), r.Measure)
 	switch {
 	case r.Measure == none, slices.Contains(r.Unreported, r.Metric) && r.Measure == metricName(r.Metric):
+	case r.Distance == 0 && len(r.Unmet) > 0: // such as an overload that the shares allow for
 	case r.Distance == 0:
 		parts = append(parts, "no node is above its share of the "+r.Measure)
 	case r.Hashed:

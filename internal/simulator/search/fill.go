@@ -14,6 +14,8 @@ import (
 const (
 	// fullEvery is the distance between two such histories.
 	fullEvery = 4
+	// shardsPerFullNode is the least that a history has if it fills nodes with a metric.
+	shardsPerFullNode = 10
 	// mostLevel keeps the metric of a hot shard within 32 bits.
 	mostLevel = 1e7
 )
@@ -49,8 +51,16 @@ func (s *searcher) fillToLimits(h *history, seed uint64) error {
 			metrics = total
 		}
 	}
-	if level := metrics / float64(h.shards); h.load != nil && level >= 1 && level <= mostLevel {
+	shards := h.shards
+	if !filled { // a few large shards would leave nothing to exchange
+		shards = min(max(shards, shardsPerFullNode*len(h.nodes)), maxSettledShards)
+	}
+	if level := metrics / float64(shards); h.load != nil && level >= 1 && level <= mostLevel {
+		h.setShards(shards)
 		h.metricMean, filled = int(level), true
+	}
+	if filled && h.load != nil { // each metric varies by itself, so a node can be full and idle at once
+		h.load, h.metricSkew = &workload{preset: "uniform", seed: h.load.seed}, 1
 	}
 	if filled && g.IntN(2) == 0 { // as for workers
 		h.stoppable, h.standbys = true, 0

@@ -15,7 +15,7 @@ type node = pluginapi.Node
 func Names() []string {
 	return []string{
 		"even", "rooms", "two", "lease", "slicer", "spot", "canary", "apart", "gpu", "both", "four", "metric", "tiers",
-		"tagged", "video", "retire", "hard", "spread",
+		"tagged", "video", "retire", "hard", "zones", "spread",
 	}
 }
 
@@ -79,7 +79,9 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 		p.Limit = []policy.Limit{
 			{Name: "seats", Of: "players", Most: func(n *node) uint64 { return 120 * n.Weight }, Hard: true},
 		}
-	case "spread": // each three shards in different zones, and every eighth shard on a node of its own
+	case "zones": // each three shards in different zones
+		p.Spread = []policy.Spread{{Group: func(s uint32) uint32 { return s / 3 }, By: policy.Zone}}
+	case "spread": // likewise, and every eighth shard on a node of its own
 		p.Spread = []policy.Spread{
 			{Name: "zones", Group: func(s uint32) uint32 { return s / 3 }, By: policy.Zone},
 			{Shards: func(s uint32) bool { return s%8 == 0 }},
