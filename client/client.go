@@ -47,6 +47,9 @@ type Config struct {
 	Addresses []string
 	// Token is the cluster's http.tokens.client.
 	Token string
+	// TokenFunc is the alternative to Token for one that is rotated. It is called for each request, also concurrently,
+	// and must be quick, like reading a file. Surrounding space is ignored. After an error, the request is retried.
+	TokenFunc func() (string, error)
 	// CAFile names a PEM file of the CAs to trust instead of the system's, and makes HTTPS the default scheme. New
 	// reads it once.
 	CAFile string
@@ -68,15 +71,15 @@ type Config struct {
 
 // Client is safe for concurrent use. A program needs one for each cluster.
 type Client struct {
-	scheme        string
-	seeds         []string // host:port
-	isLocal       bool     // all seeds are loopback addresses, so advertised ones may be too
-	authorization string
-	http          *http.Client
-	ownsHTTP      bool
-	routing       bool
-	autoKeys      bool
-	inject        func(context.Context, map[string]string) // may be nil
+	scheme    string
+	seeds     []string // host:port
+	isLocal   bool     // all seeds are loopback addresses, so advertised ones may be too
+	authorize func(http.Header) error
+	http      *http.Client
+	transport *endpoint.Transport // that of http, or nil if the user owns it
+	routing   bool
+	autoKeys  bool
+	inject    func(context.Context, map[string]string) // may be nil
 
 	keyPrefix string // of automatic keys, which are numbered
 	lastKey   atomic.Uint64
@@ -97,17 +100,17 @@ func New(config Config) (*Client, error) {
 		keyPrefix: sharding.NewIncarnation().String() + "-",
 	}
 	nodes, err := endpoint.New(endpoint.Config{
-		Addresses: config.Addresses, Token: config.Token, CAFile: config.CAFile, TLS: config.TLS,
-		HTTPClient: config.HTTPClient,
+		Addresses: config.Addresses, Token: config.Token, TokenFunc: config.TokenFunc, CAFile: config.CAFile,
+		TLS: config.TLS, HTTPClient: config.HTTPClient,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("client: %w", err)
 	}
-	c.scheme, c.seeds, c.authorization, c.http = nodes.Scheme, nodes.Hosts, nodes.Authorization, nodes.HTTP
+	c.scheme, c.seeds, c.authorize, c.http = nodes.Scheme, nodes.Hosts, nodes.Authorize, nodes.HTTP
 	c.isLocal = !slices.ContainsFunc(c.seeds, func(host string) bool { return !isLoopback(host) })
 	if nodes.Transport != nil {
-		c.ownsHTTP = true
-		nodes.Transport.WriteBufferSize, nodes.Transport.ReadBufferSize = 32<<10, 16<<10 // for batches
+		c.transport = nodes.Transport
+		c.transport.Template.WriteBufferSize, c.transport.Template.ReadBufferSize = 32<<10, 16<<10 // for batches
 	}
 	c.life, c.end = context.WithCancel(context.Background())
 	return c, nil
@@ -123,7 +126,7 @@ func isLoopback(host string) bool {
 // Close ends the calls and watches in flight, and closes the connections. It always returns nil.
 func (c *Client) Close() error {
 	c.end()
-	if c.ownsHTTP {
+	if c.transport != nil {
 		c.http.CloseIdleConnections()
 	}
 	return nil

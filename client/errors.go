@@ -127,6 +127,7 @@ func (n *node) failureOf(status int, body []byte) *failure {
 		f.outcome, f.overloaded, err.is = unavailable, true, sharding.ErrOverloaded
 	case status == http.StatusServiceUnavailable:
 		f.outcome, f.busy, err.is = unavailable, true, sharding.ErrUnavailable
+		n.leave()
 	case status < 400 || status >= 500:
 		// A node also answers 504 if the owner has failed; only the caller's clock tells that from a timeout.
 		f.outcome = unknown

@@ -23,6 +23,7 @@ import (
 const (
 	connectTimeout = endpoint.ConnectTimeout
 	probeInterval  = time.Second
+	leaveInterval  = time.Second
 	// maxResponse bounds a body, a line of a batch and an event. JSON may escape each byte of the largest reply.
 	maxResponse = 32 << 20
 	codecType   = "application/vnd.drover.codec"
@@ -37,6 +38,7 @@ type node struct {
 
 	down      atomic.Bool
 	probing   atomic.Bool
+	leftAt    atomic.Pointer[time.Time]
 	silence   silence
 	direct    lane
 	forwarded lane
@@ -52,6 +54,19 @@ func (n *node) isUp() bool {
 	}
 	n.probe()
 	return false
+}
+
+// leave replaces the connections to a configured address that has failed, which may stand for other nodes too. It does
+// so at most once in leaveInterval, because all nodes may fail alike.
+func (n *node) leave() {
+	last := n.leftAt.Load()
+	if !n.isSeed || n.client.transport == nil || last != nil && time.Since(*last) < leaveInterval {
+		return
+	}
+	first := n.leftAt.CompareAndSwap(last, new(time.Now()))
+	if first {
+		n.client.transport.Leave(n.host)
+	}
 }
 
 func (n *node) probe() {
@@ -241,7 +256,12 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 	if r.stream != nil {
 		h.Body, h.GetBody, h.ContentLength = io.NopCloser(r.stream), nil, -1
 	}
-	r.setHeaders(h.Header, c.authorization)
+	r.setHeaders(h.Header)
+	err = c.authorize(h.Header)
+	if err != nil {
+		out.close()
+		return nil, notSent("not sent to %s: %v", n.host, err)
+	}
 	if cluster := n.table.cluster.Load(); !n.isSeed && cluster != nil && *cluster != "" {
 		h.Header["Drover-Cluster"] = []string{*cluster}
 	}
@@ -255,6 +275,7 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 	}
 	if slow.Load() {
 		n.down.Store(true)
+		n.leave()
 		err = fmt.Errorf("timeout after %s", connectTimeout)
 	} else if out.silenced.Load() {
 		err = errSilent
@@ -266,12 +287,9 @@ func (n *node) open(ctx context.Context, r request) (*response, *failure) {
 	return nil, f
 }
 
-func (r *request) setHeaders(h http.Header, authorization string) {
+func (r *request) setHeaders(h http.Header) {
 	if r.logCursor != "" {
 		h[wire.LogCursorHeader] = []string{r.logCursor}
-	}
-	if authorization != "" {
-		h["Authorization"] = []string{authorization}
 	}
 	if path, _, _ := strings.Cut(r.target, "?"); strings.Contains(path, "%") { // a proxy may decode it
 		h["Drover-Path"] = []string{path}
@@ -300,7 +318,9 @@ func (r *response) broken(err error) *failure {
 		err = errSilent
 	case ended == nil:
 		r.node.down.Store(true)
+		r.node.leave()
 	case errors.Is(ended, context.DeadlineExceeded): // the node hangs, or only the entity
+		r.node.leave()
 		r.node.probe()
 	}
 	return r.node.noAnswer(err)

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/internal/api/wire"
@@ -44,6 +43,9 @@ func (w *Worker) call(ctx context.Context, c holder.Send) {
 	if err == nil && (json.Unmarshal(a.body, &reply) != nil || reply.State == "") {
 		err = fmt.Errorf("the answer of %s is not that of a Drover node: check the address", w.nodes.Hosts[c.Node])
 	}
+	if err == nil || a.status == http.StatusTooManyRequests {
+		w.failed[c.Node].Store(false)
+	}
 	if err != nil {
 		w.step(holder.CallFailed{Seq: c.Seq, Status: a.status, Cluster: a.cluster, Err: err})
 		w.logFailure(err)
@@ -58,9 +60,6 @@ func (w *Worker) wait(ctx context.Context, c holder.Wait) {
 	a, _ := w.request(ctx, http.MethodGet, c.Node, rest, c.Cluster, nil) // the next call meets the error too
 	w.step(holder.WaitEnded{Seq: c.Seq, Failed: a.status != http.StatusNoContent})
 }
-
-// link says how a node has last answered, and whether it has not answered the last call.
-type link struct{ http2, failed atomic.Bool }
 
 // answer is a response. Its status is 0 if there was none.
 type answer struct {
@@ -84,23 +83,20 @@ func (w *Worker) request(
 	} else {
 		r.Header.Set(workerapi.IDHeader, w.id)
 	}
-	if w.nodes.Authorization != "" {
-		r.Header.Set("Authorization", w.nodes.Authorization)
+	err = w.nodes.Authorize(r.Header)
+	if err != nil {
+		return answer{}, err
 	}
 	if cluster != "" {
 		r.Header.Set(clusterHeader, cluster)
 	}
-	// To cancel a request closes its connection in HTTP/1.1. In HTTP/2, a dead one would be used until TCP gives up.
-	link := &w.links[node]
-	r.Close = link.http2.Load() && link.failed.Load()
-	response, err := w.nodes.HTTP.Do(r)
 	if method == http.MethodPost { // waits are abandoned all the time
-		link.failed.Store(err != nil)
+		w.leaveIfFailed(node, r)
 	}
+	response, err := w.nodes.HTTP.Do(r)
 	if err != nil {
 		return answer{}, err
 	}
-	link.http2.Store(response.ProtoMajor == 2)
 	defer response.Body.Close()
 	a := answer{status: response.StatusCode, cluster: response.Header.Get(clusterHeader)}
 	a.body, err = io.ReadAll(io.LimitReader(response.Body, workerapi.MaxCall))
@@ -111,6 +107,16 @@ func (w *Worker) request(
 		return a, fmt.Errorf("%s answered %d: %s", host, a.status, a.explain())
 	}
 	return a, nil
+}
+
+// leaveIfFailed gives up the connection on which the last call has failed, because a new one may reach another node.
+func (w *Worker) leaveIfFailed(node int, r *http.Request) {
+	failed := w.failed[node].Swap(true)
+	if w.nodes.Transport == nil {
+		r.Close = failed // the user's connections can only be closed after a request
+	} else if failed {
+		w.nodes.Transport.Leave(w.nodes.Hosts[node])
+	}
 }
 
 // explain returns the detail and the hint of a problem.

@@ -5,17 +5,22 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
+	"net"
 	"os"
 	"os/exec"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/client"
+	"github.com/droverhq/drover/internal/api/endpoint"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/worker"
 )
 
 // burst is the number of concurrent calls of the operation "burst". It is enough for batches.
@@ -64,11 +69,59 @@ func eachDriver(t *testing.T, test func(t *testing.T, connect func(address strin
 	}
 }
 
+// names has the addresses that the operation "resolve" has given to each name.
+var names sync.Map
+
+func init() {
+	system := endpoint.Lookup
+	endpoint.Lookup = func(ctx context.Context, name string) (ips []net.IPAddr, _ error) {
+		addresses, scripted := names.Load(name)
+		switch {
+		case !scripted:
+			return system(ctx, name)
+		case addresses == "hang":
+			<-ctx.Done()
+			return nil, ctx.Err()
+		case addresses == "":
+			return nil, errors.New("no name service")
+		}
+		for address := range strings.FieldsSeq(addresses.(string)) {
+			ips = append(ips, net.IPAddr{IP: net.ParseIP(address)})
+		}
+		return ips, nil
+	}
+}
+
 func goClient(t *testing.T, address string) driver {
-	c, err := client.New(client.Config{Addresses: strings.Fields(address)})
+	var token atomic.Value
+	token.Store("")
+	readToken := func() (string, error) {
+		if token.Load() == "fail" {
+			return "", errors.New("no token")
+		}
+		return token.Load().(string), nil
+	}
+	c, err := client.New(client.Config{Addresses: strings.Fields(address), TokenFunc: readToken})
 	require.NoError(t, err)
 	t.Cleanup(func() { c.Close() })
+	w, err := worker.New(worker.Config{
+		Addresses: strings.Fields(address), TokenFunc: readToken, Type: "poller", Name: "w1",
+		LeaveTimeout: time.Millisecond, Logger: slog.New(slog.DiscardHandler),
+	})
+	require.NoError(t, err)
+	work := sync.OnceFunc(func() { go w.Run(t.Context()) })
 	return func(op, id string, timeout time.Duration) string {
+		switch name, addresses, _ := strings.Cut(id, " "); op {
+		case "resolve":
+			names.Store(name, addresses)
+			return "null"
+		case "token":
+			token.Store(id)
+			return "null"
+		case "work":
+			work()
+			return "null"
+		}
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		switch result, err := runInGo(ctx, c, op, id); {

@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -23,6 +22,7 @@ const ConnectTimeout = 2 * time.Second
 type Config struct {
 	Addresses  []string
 	Token      string
+	TokenFunc  func() (string, error)
 	CAFile     string
 	TLS        *tls.Config
 	HTTPClient *http.Client
@@ -30,38 +30,41 @@ type Config struct {
 
 // Nodes says how to reach the nodes of a cluster.
 type Nodes struct {
-	Scheme        string
-	Hosts         []string        // host:port
-	Authorization string          // the header, or empty
-	HTTP          *http.Client    // follows no redirects
-	Transport     *http.Transport // that of HTTP, or nil if the user owns it
+	Scheme    string
+	Hosts     []string     // host:port
+	HTTP      *http.Client // follows no redirects
+	Transport *Transport   // that of HTTP, or nil if the user owns it
+
+	token func() (string, error)
 }
 
 // New checks a configuration. It does not connect.
 func New(config Config) (*Nodes, error) {
-	n := &Nodes{}
+	n := &Nodes{token: config.TokenFunc}
 	if err := config.loadCAFile(); err != nil {
 		return nil, err
 	}
 	if err := n.setAddresses(config); err != nil {
 		return nil, err
 	}
-	if strings.ContainsFunc(config.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	switch {
+	case !isToken(config.Token):
 		return nil, errors.New("the token has a space or a character that is not printable ASCII: trim it")
-	}
-	if config.Token != "" {
-		n.Authorization = "Bearer " + config.Token
+	case config.TokenFunc == nil:
+		n.token = func() (string, error) { return config.Token, nil }
+	case config.Token != "":
+		return nil, errors.New("both Token and TokenFunc are set: choose one")
 	}
 	switch {
 	case config.HTTPClient == nil:
-		n.Transport = &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: ConnectTimeout}).DialContext,
+		n.Transport = &Transport{hosts: map[string]*host{}, Template: &http.Transport{
 			TLSClientConfig:     config.TLS.Clone(),
 			TLSHandshakeTimeout: ConnectTimeout,
 			MaxIdleConnsPerHost: 128,
 			IdleConnTimeout:     time.Minute, // a node waits for two
 			DisableCompression:  true,
-		}
+			TLSNextProto:        map[string]func(string, *tls.Conn) http.RoundTripper{}, // no HTTP/2
+		}}
 		n.HTTP = &http.Client{Transport: n.Transport}
 	case config.TLS != nil:
 		return nil, errors.New("both TLS and HTTPClient are set: configure TLS in the HTTP client's transport")
@@ -70,6 +73,25 @@ func New(config Config) (*Nodes, error) {
 	}
 	n.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return n, nil
+}
+
+func isToken(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' })
+}
+
+// Authorize adds the current token, if there is one, to the headers of a request.
+func (n *Nodes) Authorize(h http.Header) error {
+	token, err := n.token()
+	token = strings.TrimSpace(token)
+	switch {
+	case err != nil:
+		return fmt.Errorf("TokenFunc has failed: %w", err)
+	case !isToken(token):
+		return errors.New("TokenFunc has returned spaces or characters that are not printable ASCII: return one token")
+	case token != "":
+		h["Authorization"] = []string{"Bearer " + token}
+	}
+	return nil
 }
 
 // loadCAFile replaces TLS with a copy that trusts CAFile.

@@ -3,8 +3,10 @@ package command
 import (
 	"cmp"
 	"errors"
+	"log/slog"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/droverhq/drover/internal/base/problem"
 
@@ -29,17 +31,45 @@ func addClientFlags(cmd *cobra.Command) *clientFlags {
 	return f
 }
 
+// Nodes says how to reach several nodes.
+type Nodes struct {
+	Addresses []string
+	CAFile    string
+	Token     string
+
+	flag string // --token
+}
+
+// FollowToken returns a function that reads the token again, since its file may change. While that is unusable, the
+// function returns the last token, and logs why once.
+func (n Nodes) FollowToken(log *slog.Logger) func() (string, error) {
+	var mu sync.Mutex
+	last, failing := n.Token, false
+	return func() (string, error) {
+		token, err := findToken(n.flag)
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil {
+			last = token
+		} else if !failing {
+			log.Warn("the token cannot be read, so the last one stays in use", "error", err)
+		}
+		failing = err != nil
+		return last, nil
+	}
+}
+
 // AddNodeFlags adds the same flags to a command that calls several nodes, and returns a function that reads them.
-func AddNodeFlags(cmd *cobra.Command) func() (addresses []string, token, caFile string, err error) {
+func AddNodeFlags(cmd *cobra.Command) func() (Nodes, error) {
 	f := addClientFlags(cmd)
 	cmd.Flag("address").Usage = "`host:port` or URL of each node, with commas (default $DROVER_ADDRESS, or " +
 		client.DefaultAddress + ")"
-	return func() ([]string, string, string, error) {
+	return func() (Nodes, error) {
 		list, token, caFile, err := f.resolve()
 		if f.caFile == "" && strings.HasPrefix(list, "http://") { // the variable may be meant for another cluster
 			caFile = ""
 		}
-		return strings.Fields(strings.ReplaceAll(list, ",", " ")), token, caFile, err
+		return Nodes{strings.Fields(strings.ReplaceAll(list, ",", " ")), caFile, token, f.token}, err
 	}
 }
 

@@ -1,8 +1,10 @@
 package command
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -29,4 +31,19 @@ func TestTokenFile(t *testing.T) {
 		assert.Equal(t, c.want, token)
 		assert.Equal(t, c.want == "", err != nil, c.file)
 	}
+}
+
+func TestFollowTokenKeepsTheLastGoodOne(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "tokens")
+	t.Setenv("DROVER_TOKEN_FILE", path)
+	t.Setenv("DROVER_TOKEN", "")
+	var log strings.Builder
+	read := Nodes{Token: "old"}.FollowToken(slog.New(slog.NewTextHandler(&log, nil)))
+	for _, c := range [][2]string{{"", "old"}, {"# none", "old"}, {"new\n", "new"}, {"", "new"}} {
+		require.NoError(t, os.WriteFile(path, []byte(c[0]), 0o600))
+		token, err := read()
+		require.NoError(t, err)
+		assert.Equal(t, c[1], token)
+	}
+	assert.Equal(t, 2, strings.Count(log.String(), "level=WARN"), "once for each time that the file is unusable")
 }

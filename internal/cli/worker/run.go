@@ -54,7 +54,7 @@ newer process has taken the worker's name.`,
 	var c wrapper.Config
 	var tags []string
 	flags := cmd.Flags()
-	nodes := command.AddNodeFlags(cmd)
+	readNodes := command.AddNodeFlags(cmd)
 	flags.StringVar(&c.Worker.Name, "name", "", "`name` of this worker (default $DROVER_WORKER, or the host's name)")
 	flags.BoolVar(&c.Hook, "hook", false, "give PROGRAM the whole set of shards, once for each change")
 	flags.StringVar(&c.Health, "health", "", "shell `command` that succeeds while the worker is healthy")
@@ -66,12 +66,14 @@ newer process has taken the worker's name.`,
 	flags.BoolVar(&c.Worker.Keep, "keep", false, "go on working while no node answers; gives up exclusivity")
 	flags.DurationVar(&c.Worker.Linger, "linger", 0, "work on for this `time` after a handoff; gives up exclusivity")
 	flags.DurationVar(&c.Worker.LeaveTimeout, "leave-timeout", 20*time.Second, "`time` for handoffs after a signal")
-	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		usage := command.UsageOf(cmd)
 		c.Worker.Type, c.Program = sharding.TypeName(args[0]), args[1:]
-		if c.Worker.Addresses, c.Worker.Token, c.Worker.CAFile, err = nodes(); err != nil {
+		nodes, err := readNodes()
+		if err != nil {
 			return err
 		}
+		c.Worker.Addresses, c.Worker.Token, c.Worker.CAFile = nodes.Addresses, nodes.Token, nodes.CAFile
 		if c.Worker.Tags, err = parseTags(tags); err != nil {
 			return usage("%v", err)
 		}
@@ -86,7 +88,7 @@ newer process has taken the worker's name.`,
 		if c.Program[0], err = exec.LookPath(c.Program[0]); err != nil {
 			return command.UsageError(err, "name an executable file, such as ./poll.sh, or write: -- sh -c 'COMMAND'")
 		}
-		return run(cmd, c)
+		return run(cmd, c, nodes)
 	}
 	return cmd
 }
@@ -110,7 +112,7 @@ func parseTags(pairs []string) (map[string]string, error) {
 	return tags, nil
 }
 
-func run(cmd *cobra.Command, c wrapper.Config) error {
+func run(cmd *cobra.Command, c wrapper.Config, nodes command.Nodes) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -118,6 +120,7 @@ func run(cmd *cobra.Command, c wrapper.Config) error {
 	log := logging.NewQueue(slog.NewTextHandler(cmd.ErrOrStderr(), nil)) // a full pipe must delay no renewal
 	defer log.Flush(time.Second)
 	c.Supervisor, c.Worker.Logger = []string{self, "worker", "supervise"}, slog.New(log)
+	c.Worker.Token, c.Worker.TokenFunc = "", nodes.FollowToken(c.Worker.Logger)
 	leave, abort, release := command.OnSignals(context.WithoutCancel(cmd.Context()))
 	defer release()
 	err = wrapper.Run(leave, abort, c)

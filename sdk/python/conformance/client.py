@@ -2,16 +2,44 @@
 
 import json
 import operator
+import socket
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from drover import Client, DroverError, LogReplaced, Overloaded, Unavailable, UnknownOutcome
+from drover import Client, DroverError, LogReplaced, Overloaded, Unavailable, UnknownOutcome, Worker
+
+settings = {"token": ""}  # by the operation that has set them
+getaddrinfo = socket.getaddrinfo
+
+
+def resolve(host: str, *arguments: Any, **options: Any) -> list[Any]:
+    name, _, addresses = settings.get("resolve", "").partition(" ")
+    if host != name:
+        return getaddrinfo(host, *arguments, **options)
+    if addresses == "hang":
+        threading.Event().wait()
+    if not addresses:
+        raise socket.gaierror("no name service")
+    return [getaddrinfo(address, *arguments, **options)[0] for address in addresses.split()]
+
+
+def read_token() -> str:
+    if settings["token"] == "fail":
+        raise OSError("no token")
+    return settings["token"]
 
 
 def run(client: Client, op: str, id: str, timeout: float) -> object:
+    if op in ("resolve", "token", "work"):
+        if op == "work" and op not in settings:
+            threading.Thread(target=Worker(sys.argv[1:], "poller", "w1", token=read_token).run, daemon=True).start()
+        settings[op] = id
+        return None
     if op == "add":
         return client.ask("counter", id, "add", 1, timeout=timeout)
     if op == "burst":
@@ -66,6 +94,7 @@ def call(client: Client, op: str, id: str, timeout: int) -> str:
         return "unavailable" if isinstance(error, Unavailable) else "rejected"
 
 
-with Client(sys.argv[1:]) as client:
+socket.getaddrinfo = resolve  # type: ignore[assignment]
+with Client(sys.argv[1:], token=read_token) as client:
     for line in sys.stdin.buffer:
         print(call(client, **json.loads(line)), flush=True)

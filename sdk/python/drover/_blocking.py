@@ -11,7 +11,7 @@ from typing import Any, Literal, Self, TypeVar, Unpack, overload
 from ._background import BackgroundLoop, Stopped
 from ._batches import Batches
 from ._client import AsyncClient, Page
-from ._http import tls_context
+from ._http import Token, tls_context
 from ._log import CursorEntry, CursorPage, Entry
 from ._owners import Owner
 from ._query import Match, MatchPage, Query
@@ -31,7 +31,7 @@ class Client:
         self,
         addresses: str | Iterable[str] = "127.0.0.1:8080",
         *,
-        token: str | None = None,
+        token: Token = None,
         timeout: float = 30,
         direct: bool = True,
         ca_file: str | os.PathLike[str] | None = None,

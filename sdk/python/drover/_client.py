@@ -15,13 +15,14 @@ from urllib.parse import quote, unquote, urlencode
 
 from ._budget import RetryBudget
 from ._codec import codec
-from ._http import Broken, Pool, Response, cluster_header, tls_context
+from ._http import Broken, Pool, Response, Token, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
 from ._log import CursorEntry, CursorPage, Entry, entry_of, start_after
 from ._owners import Owner, Owners
 from ._query import Match, MatchPage, Query, index_path, match_of
 from ._routing import (
     NO_RESPONSE,
+    NOT_SENT,
     Call,
     Result,
     Router,
@@ -41,6 +42,7 @@ from .errors import NotDone, Refused, Trimmed, Unavailable, UnknownOutcome
 T = TypeVar("T")
 
 MAP_TIMEOUT = 2.0
+LEAVE_INTERVAL = 1.0  # an address is left only so often, because all nodes may fail alike
 WATCH_BACKLOG = 3  # of the latest events wait for a busy consumer
 WATCH_SILENCE = 45.0  # a node writes a comment every 15 s
 
@@ -69,6 +71,7 @@ class AsyncClient:
 
     `addresses` are those of one or more nodes, as `host:port` or URLs. `timeout` is the deadline of a call in seconds,
     with all its retries. With `direct`, commands go straight to the node that owns the entity, if it can be reached.
+    `token` may be a function, which is called for each request and must be quick, like reading a file.
     `trace` writes the current traceparent and tracestate into a dictionary. Sampled calls are not batched.
     `ca_file` names a PEM file of the CAs to trust instead of the system's. It, or `tls`, makes HTTPS the default.
     """
@@ -77,7 +80,7 @@ class AsyncClient:
         self,
         addresses: str | Iterable[str] = "127.0.0.1:8080",
         *,
-        token: str | None = None,
+        token: Token = None,
         timeout: float = 30,
         direct: bool = True,
         ca_file: str | os.PathLike[str] | None = None,
@@ -455,9 +458,16 @@ class AsyncClient:
             await self._recover(call, target, result)
         raise Unavailable("the client was closed")
 
+    def _failed(self, call: Call, target: Target, result: Result, stream: bool = False) -> float:
+        """Is `call.failed`, and leaves a given address that is silent or unavailable, as it may stand for several."""
+        unavailable = result.status == 503 and not result.value.get("overloaded")
+        if target.address in self._router.addresses and (unavailable or result.status in (NOT_SENT, NO_RESPONSE)):
+            self._pool.leave(target.address, LEAVE_INTERVAL)
+        return call.failed(target, result, asyncio.get_running_loop().time(), stream)
+
     async def _recover(self, call: Call, target: Target, result: Result) -> None:
         """Waits until the next attempt is due, or raises the call's error."""
-        delay = call.failed(target, result, asyncio.get_running_loop().time())
+        delay = self._failed(call, target, result)
         if call.refusal is None:
             await asyncio.sleep(delay)
         elif self._closed:  # a budget that was created now would not be closed
@@ -494,7 +504,6 @@ class AsyncClient:
     ) -> AsyncGenerator[Any, None]:
         path = f"{entity_path(type, check_name('an ID', id, 1024))}/watch?command={quote(body, safe='')}"
         call = self._begin(type, None, timeout, None, True)
-        now = asyncio.get_running_loop().time
         last = None
         while not self._closed:
             target = await _next_target(call)
@@ -509,7 +518,7 @@ class AsyncClient:
                             refused = event.name == b"refused"
                             yield Refused(value["code"], value.get("text", "")) if refused else decode(value)
             except Broken as error:
-                await asyncio.sleep(max(call.failed(target, error.result, now(), stream=True), backoff(2)))
+                await asyncio.sleep(max(self._failed(call, target, error.result, stream=True), backoff(2)))
 
     async def _follow(
         self,
@@ -523,7 +532,6 @@ class AsyncClient:
     ) -> AsyncGenerator[CursorEntry, None]:
         edits, last_edit = {"edits": "true"} if on_edited else {}, None
         call = self._begin(type, None, timeout, None, True)
-        now = asyncio.get_running_loop().time
         while not self._closed:
             target = await _next_target(call)
             query, headers = start
@@ -548,7 +556,7 @@ class AsyncClient:
                                 raise Trimmed(loads(data)["first"])
                             on_trimmed(loads(data)["first"])
             except Broken as error:
-                await asyncio.sleep(max(call.failed(target, error.result, now(), stream=True), backoff(2)))
+                await asyncio.sleep(max(self._failed(call, target, error.result, stream=True), backoff(2)))
 
     async def _events(
         self, address: str, path: str, timeout: float, headers: str = ""
@@ -693,14 +701,14 @@ def check_type(type: str) -> str:
 
 def create_pool(
     addresses: str | Iterable[str],
-    token: str | None,
+    token: Token,
     ca_file: str | os.PathLike[str] | None,
     tls: ssl.SSLContext | None,
 ) -> tuple[Pool, list[str]]:
     """Checks the arguments that clients and workers share. Returns a pool, and each address as host:port."""
     tls = tls_context(ca_file, tls)
     secure, nodes = _parse_addresses([addresses] if isinstance(addresses, str) else addresses, tls is not None)
-    if token is not None and not re.fullmatch(r"[!-~]+", token):
+    if token is not None and not callable(token) and not re.fullmatch(r"[!-~]+", token):
         raise ValueError("a token must be printable ASCII without spaces: was it read with its line break?")
     return Pool((tls or ssl.create_default_context()) if secure else None, token), nodes
 

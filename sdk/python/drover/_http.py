@@ -2,25 +2,26 @@
 
 import asyncio
 import contextlib
+import math
 import os
 import re
 import ssl
 import time
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from email.utils import parsedate_to_datetime
-from typing import Any
 
 from ._json import loads, printable
-from ._lookup import LookupLoop
+from ._lookup import Name
 from ._routing import NO_RESPONSE, NOT_SENT, Result, problem, split_address
 
 CONNECT_TIMEOUT = 2.0
-NEXT_ADDRESS_DELAY = 0.1  # until the next address of a name is tried too
 IDLE_TIMEOUT = 60.0  # a node closes an idle connection after two minutes
 MAX_RESPONSE = 64 << 20  # bytes of a body, or of one line of a stream
 
 _UNKNOWN_CA = (2, 18, 19, 20, 21)  # OpenSSL's codes for a chain that ends at no trusted certificate
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
+
+Token = str | Callable[[], str] | None
 
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -128,11 +129,13 @@ def tls_context(ca_file: str | os.PathLike[str] | None, tls: ssl.SSLContext | No
 class Pool:
     """Keeps connections for reuse. It follows no redirect and uses no proxy."""
 
-    def __init__(self, tls: ssl.SSLContext | None, token: str | None) -> None:
+    def __init__(self, tls: ssl.SSLContext | None, token: Token) -> None:
         self._tls = tls
-        self._authorization = f"Authorization: Bearer {token}\r\n" if token else ""
+        self._token = token
+        self._names: dict[str, Name] = {}
+        self._left_at: dict[str, float] = {}
         self._idle: dict[str, list[tuple[float, _Connection]]] = {}
-        self._open: set[asyncio.StreamWriter] = set()
+        self._open: dict[asyncio.StreamWriter, float] = {}  # with the time of their opening
         self._closed = False
         self.heard: dict[str, float] = {}  # the time of each address's latest response
 
@@ -145,25 +148,37 @@ class Pool:
                 return reader, writer
             self._discard(writer)
         host, port = split_address(address) or ("", 0)
-        # A caller's loop may not support the option: uvloop rejects it, and in Python 3.12 eager tasks break it.
-        own_loop = isinstance(asyncio.get_running_loop(), LookupLoop)
-        options: dict[str, Any] = {"happy_eyeballs_delay": NEXT_ADDRESS_DELAY} if own_loop else {}
+        name = self._names.setdefault(address, Name(host, port))
         try:
             async with asyncio.timeout(min(timeout, CONNECT_TIMEOUT)):
-                reader, writer = await asyncio.open_connection(host, port, ssl=self._tls, **options)
+                if re.fullmatch(r"[0-9.]+|.*:.*", host):  # an IP address
+                    reader, writer = await asyncio.open_connection(host, port, ssl=self._tls)
+                else:
+                    reader, writer = await asyncio.open_connection(
+                        sock=await name.connect(), ssl=self._tls, server_hostname=host if self._tls else None
+                    )
         except (OSError, UnicodeError) as error:
             raise Broken(problem(NOT_SENT, f"cannot connect to {address}: {_connect_reason(error)}")) from None
         if self._closed:
             self._discard(writer)
             raise Broken(problem(NOT_SENT, "the client was closed"))
-        self._open.add(writer)
+        self._open[writer] = now
         return reader, writer
 
     def release(self, address: str, connection: _Connection) -> None:
-        self._idle.setdefault(address, []).append((asyncio.get_running_loop().time(), connection))
+        if self._open.get(connection[1], 0) < self._left_at.get(address, -math.inf):
+            self._discard(connection[1])
+        else:
+            self._idle.setdefault(address, []).append((asyncio.get_running_loop().time(), connection))
 
-    def drop(self, address: str) -> None:
-        """Closes the idle connections to an address."""
+    def leave(self, address: str, interval: float = 0) -> None:
+        """Lets later requests reach another node, if an address stands for several. It acts once in an interval."""
+        now = asyncio.get_running_loop().time()
+        if now < self._left_at.get(address, -math.inf) + interval:
+            return
+        self._left_at[address] = now
+        if address in self._names:
+            self._names[address].first += 1
         for _, (_, writer) in self._idle.pop(address, []):
             self._discard(writer)
 
@@ -183,7 +198,7 @@ class Pool:
         head = f"{'GET' if body is None else 'POST'} {path} HTTP/1.1\r\nHost: {address}\r\n"
         response = None
         try:
-            writer.write(f"{head}{self._authorization}{headers}\r\n".encode() + (body or b""))
+            writer.write(f"{head}{self._authorization()}{headers}\r\n".encode() + (body or b""))
             async with asyncio.timeout_at(deadline):
                 while response is None or 100 <= response.status < 200:
                     response = Response(reader, await reader.readuntil(b"\r\n\r\n"))
@@ -219,8 +234,17 @@ class Pool:
         for writer in list(self._open):
             self._discard(writer)
 
+    def _authorization(self) -> str:
+        try:
+            token = self._token().strip() if callable(self._token) else self._token
+            if token and not re.fullmatch(r"[!-~]+", token):
+                raise ValueError("want one token, in printable ASCII without spaces")
+        except Exception as error:
+            raise Broken(problem(NOT_SENT, f"the token function has failed: {_reason(error)}")) from None
+        return f"Authorization: Bearer {token}\r\n" if token else ""
+
     def _discard(self, writer: asyncio.StreamWriter) -> None:
-        self._open.discard(writer)
+        self._open.pop(writer, None)
         writer.transport.abort()
 
 

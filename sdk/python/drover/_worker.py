@@ -25,8 +25,7 @@ from typing import Any, TypeVar
 
 from ._client import check_type, create_pool
 from ._holder import Command, Exit, Holder, Send, Start, Stop, Wait, parse_reply
-from ._http import CONNECT_TIMEOUT, Broken, cluster_header
-from ._lookup import LookupLoop
+from ._http import CONNECT_TIMEOUT, Broken, Token, cluster_header
 from ._routing import NO_RESPONSE, Result, error_of, problem
 from ._shard import Run, Shard, post, shard_of
 from .errors import DroverError, NotHeld, Rejected
@@ -83,7 +82,7 @@ class Worker:
         *,
         on_change: Callable[[list[Shard]], object] | None = None,
         health: Callable[[], object] | None = None,
-        token: str | None = None,
+        token: Token = None,
         ca_file: str | os.PathLike[str] | None = None,
         tls: ssl.SSLContext | None = None,
         address: str | None = None,
@@ -313,7 +312,7 @@ class Worker:
     # Requests and timers, in the private loop.
 
     def _run_io(self) -> None:
-        with asyncio.Runner(loop_factory=LookupLoop) as runner:
+        with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
             runner.run(self._drive())
 
     async def _drive(self) -> None:
@@ -352,6 +351,7 @@ class Worker:
         try:
             result, cluster = await self._exchange(address, self._path, send.cluster, body)
         except asyncio.CancelledError:
+            self._pool.leave(address)
             self._log_failure(f"{address} has not answered in time")
             raise
         reply = parse_reply(result.value) if result.status == 200 else None
@@ -367,7 +367,7 @@ class Worker:
             error = Rejected(f"{address} answered {result.status}: {cause}" if result.status > 200 else str(cause))
             error.problem = cause.problem
         if result.status != 429:
-            self._pool.drop(address)  # the name may lead elsewhere by now
+            self._pool.leave(address)
         self._step(self._holder.on_failure, send.seq, result.status, cluster, error)
         self._log_failure(str(error))
 

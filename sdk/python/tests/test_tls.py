@@ -2,11 +2,13 @@
 
 import asyncio
 import contextlib
+import socket
 import ssl
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 from drover import AsyncClient, Client
 from drover._http import Pool
@@ -19,7 +21,8 @@ class TLSTest(unittest.TestCase):
     def setUp(self) -> None:
         directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.cert, self.key = directory / "cert.pem", directory / "key.pem"
-        request = "openssl req -x509 -nodes -newkey ed25519 -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+        request = "openssl req -x509 -nodes -newkey ed25519 -subj /CN=test"
+        request += " -addext subjectAltName=IP:127.0.0.1,DNS:node.test"
         subprocess.run([*request.split(), "-out", self.cert, "-keyout", self.key], check=True, capture_output=True)
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(self.cert, self.key)
@@ -31,6 +34,17 @@ class TLSTest(unittest.TestCase):
         with Client(self.node.address, ca_file=self.cert) as client:
             self.assertTrue(any(client.ask("t", "a", "add", 1) and owner.commands for _ in range(1000)))
         self.assertTrue(owner.commands[0].direct)
+
+    def test_the_certificate_must_be_for_the_name(self) -> None:
+        port = self.node.address.partition(":")[2]
+        addresses = socket.getaddrinfo("127.0.0.1", port, type=socket.SOCK_STREAM)
+
+        async def is_sent(name: str) -> bool:
+            with contextlib.closing(Pool(ssl.create_default_context(cafile=self.cert), None)) as pool:
+                return (await pool.get(f"{name}:{port}", "/healthz", 30)).status != NOT_SENT
+
+        with mock.patch("socket.getaddrinfo", return_value=addresses):
+            self.assertEqual([asyncio.run(is_sent(name)) for name in ("node.test", "other.test")], [True, False])
 
     def test_async_watch(self) -> None:
         async def first() -> object:

@@ -88,7 +88,7 @@ class Case:
 
     async def connect(self, node: str, _: float) -> tuple[asyncio.StreamReader, Connection]:
         connection = Connection(self, node)
-        self.worker._pool._open.add(connection)
+        self.worker._pool._open[connection] = self.now()
         return connection.reader, connection
 
     def notify(self) -> None:

@@ -1,5 +1,6 @@
 // The client that sdk/conformance drives. Its README has the format of the lines.
 
+import dns from "node:dns";
 import { createInterface } from "node:readline";
 import {
   BadRequestError,
@@ -8,9 +9,32 @@ import {
   NotDoneError,
   OverloadedError,
   UnknownOutcomeError,
+  Worker,
 } from "@droverhq/drover";
 
 /** @typedef {import("@droverhq/drover").Entity<unknown>} Entity */
+
+/** @type {Record<string, string>} By the operation that has set them. */
+const settings = { token: "", resolve: "" };
+
+const systemLookup = dns.lookup;
+/**
+ * @param {string} host
+ * @param {dns.LookupAllOptions} options
+ * @param {(error: Error | null, all: dns.LookupAddress[]) => void} done
+ */
+const lookup = (host, options, done) => {
+  const [name, ...addresses] = String(settings.resolve).trim().split(" ");
+  const all = addresses.map((address) => ({ address, family: 4 }));
+  if (host !== name) systemLookup(host, options, done);
+  else if (addresses[0] !== "hang") done(all.length > 0 ? null : new Error("no name service"), all);
+};
+Object.assign(dns, { lookup });
+
+function token() {
+  if (settings.token === "fail") throw new Error("no token");
+  return String(settings.token);
+}
 
 /** @type {Record<string, (entity: Entity, timeout: number) => Promise<unknown>>} */
 const operations = {
@@ -58,9 +82,16 @@ const operations = {
   },
 };
 
-const client = new Client({ addresses: process.argv.slice(2) });
+const addresses = process.argv.slice(2);
+const client = new Client({ addresses, token });
 for await (const line of createInterface(process.stdin)) {
   const { op, id, timeout } = JSON.parse(line);
+  if (["resolve", "token", "work"].includes(op)) {
+    if (op === "work" && !settings.work) void new Worker({ addresses, token, type: "poller", name: "w1" }).run();
+    settings[op] = id;
+    console.log("null");
+    continue;
+  }
   try {
     console.log(JSON.stringify(await operations[op]?.(client.entity("counter", id), timeout)));
   } catch (error) {
@@ -72,3 +103,4 @@ for await (const line of createInterface(process.stdin)) {
   }
 }
 client.close();
+if (settings.work) process.exit();

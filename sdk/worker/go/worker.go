@@ -29,11 +29,21 @@ func handle(ctx context.Context, shard *worker.Shard) error {
 	}
 }
 
+// token is called for each request, so the worker follows a rotation of the file.
+func token() (string, error) {
+	path := os.Getenv("DROVER_TOKEN_FILE")
+	if path == "" {
+		return os.Getenv("DROVER_TOKEN"), nil
+	}
+	text, err := os.ReadFile(path)
+	return string(text), err
+}
+
 func main() {
 	host, _ := os.Hostname()
 	w, err := worker.New(worker.Config{
 		Addresses: strings.Split(cmp.Or(os.Getenv("DROVER_ADDRESS"), "127.0.0.1:8080"), ","),
-		Token:     os.Getenv("DROVER_TOKEN"),
+		TokenFunc: token,
 		CAFile:    os.Getenv("DROVER_CA_FILE"),
 		Type:      "__NAME__",
 		Name:      cmp.Or(os.Getenv("DROVER_WORKER"), host),

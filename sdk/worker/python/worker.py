@@ -1,5 +1,6 @@
 import os
 import socket
+from pathlib import Path
 
 from drover import Shard, Worker
 
@@ -16,5 +17,6 @@ def handle(shard: Shard) -> None:
 if __name__ == "__main__":
     nodes = os.environ.get("DROVER_ADDRESS", "127.0.0.1:8080").split(",")
     name = os.environ.get("DROVER_WORKER") or socket.gethostname()
-    token, ca_file = os.environ.get("DROVER_TOKEN"), os.environ.get("DROVER_CA_FILE") or None
+    token_file, ca_file = os.environ.get("DROVER_TOKEN_FILE"), os.environ.get("DROVER_CA_FILE") or None
+    token = Path(token_file).read_text if token_file else os.environ.get("DROVER_TOKEN")  # a function is called again
     Worker(nodes, "__NAME__", name, handle, token=token, ca_file=ca_file).run()

@@ -1,7 +1,7 @@
 // One call: its deadline, the pauses between its attempts, and the error that it ends with.
 import { BadRequestError, FailedError, LogReplacedError, NotDoneError, OverloadedError, RefusedError, UnknownOutcomeError, } from "../errors.js";
 import { isAutomatic } from "./keys.js";
-import { avoid, isForeign } from "./transport.js";
+import { avoid, isForeign, leaveAfter } from "./transport.js";
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
 /** After this time an attempt is given up, if the call can be repeated. A timeout or overload doubles it. */
@@ -160,6 +160,8 @@ export class Call {
         removeListener();
         if (outcome.kind === "reply")
             this.#budget.recordSuccess();
+        else if (!this.#signal?.aborted)
+            leaveAfter(peer, outcome);
         return outcome;
     }
     /** Waits until the next attempt is due, or throws if there must be none. */

@@ -10,8 +10,8 @@ import { type WatchOptions } from "./watch.ts";
 export interface ClientOptions {
     /** One or more nodes, such as "http://127.0.0.1:8080". */
     addresses: string | readonly string[];
-    /** The value of http.tokens.client. */
-    token?: string | undefined;
+    /** The value of http.tokens.client. A function is called for each request, and must be quick, like reading a file. */
+    token?: string | (() => string) | undefined;
     /** The default deadline of a call in milliseconds: 30 000. */
     timeout?: number;
     /** Whether commands go straight to the shard's owner. True by default. Turn it off behind a load balancer. */

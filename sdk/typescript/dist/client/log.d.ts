@@ -1,6 +1,6 @@
 import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
-import type { Transport } from "./transport.ts";
+import { type Transport } from "./transport.ts";
 export interface ReadLogOptions extends CallOptions {
     /** Only entries after this position or cursor. By default, from the oldest that is kept. */
     after?: number | string | undefined;

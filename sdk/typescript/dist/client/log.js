@@ -3,6 +3,7 @@ import { TrimmedError } from "../errors.js";
 import { parse } from "../json.js";
 import { failureText, notDone, onAbort, pause, reconnectMs } from "./call.js";
 import { EventStream, throwIfFinal } from "./events.js";
+import { leaveAfter } from "./transport.js";
 /** A cursor goes into a header, and its position into the query. */
 export function startAfter(after) {
     if (after === undefined)
@@ -55,6 +56,7 @@ export async function* follow(transport, path, start, timeout, closed, { signal,
             return;
         throwIfFinal(stream.failure, deadline === Number.POSITIVE_INFINITY);
         const reason = failureText(stream.failure);
+        leaveAfter(peer, stream.failure);
         const wait = reconnectMs(stream.failure, failures++);
         if (performance.now() + wait >= deadline)
             throw notDone(`cannot follow the log: ${reason}`, stream.failure);

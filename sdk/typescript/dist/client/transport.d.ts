@@ -1,11 +1,14 @@
-import { type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
-import type { LookupFunction } from "node:net";
+import http, { type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import type { Problem } from "../errors.ts";
 export interface Peer {
     /** host:port */
     readonly address: string;
     readonly hostname: string;
     readonly port: string;
+    /** Has its connections. */
+    agent: http.Agent;
+    /** Lets later requests reach another node, if the address stands for several. It acts once in an interval. */
+    readonly leave: (intervalMs?: number) => void;
     avoidUntil: number;
     /** Whether it has let a probe or a connection time out. It is then avoided until it answers a probe. */
     silent: boolean;
@@ -50,7 +53,7 @@ export interface Exchange {
 export type BodyReader = (response: IncomingMessage) => Promise<unknown>;
 export interface TransportOptions {
     addresses: string | readonly string[];
-    token?: string | undefined;
+    token?: string | (() => string) | undefined;
     ca?: string | Buffer | undefined;
     caFile?: string | undefined;
 }
@@ -62,7 +65,7 @@ export declare class Transport {
     cluster: string | undefined;
     /** The owners in the latest map of each type. They stand in while no configured address is reachable. */
     readonly owners: Map<string, readonly Peer[]>;
-    constructor({ addresses, token, ca, caFile }: TransportOptions, lookup?: LookupFunction);
+    constructor({ addresses, token, ca, caFile }: TransportOptions);
     /** Returns the node at a host:port that the cluster has named, or undefined if that is not usable from here. */
     peer(address: unknown): Peer | undefined;
     /** Returns the configured addresses in turn, preferring reachable ones and those other than `previous`. */
@@ -71,6 +74,8 @@ export declare class Transport {
     exchange(peer: Peer, options: Request, read?: BodyReader): Exchange;
     close(): void;
 }
+/** Leaves a configured address that is silent or unavailable. */
+export declare function leaveAfter(peer: Peer, result: Result): void;
 export declare function avoid(peer: Peer): void;
 export declare function isReachable(peer: Peer): boolean;
 /** Escapes one segment of a path. Dots are escaped too, for proxies that would resolve them. */

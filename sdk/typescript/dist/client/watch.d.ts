@@ -1,5 +1,5 @@
 import { RefusedError } from "../errors.ts";
-import type { Transport } from "./transport.ts";
+import { type Transport } from "./transport.ts";
 export interface WatchOptions {
     /** Ends the iteration, without an error. */
     signal?: AbortSignal | undefined;

@@ -4,6 +4,7 @@ import { RefusedError } from "../errors.js";
 import { parse } from "../json.js";
 import { failureText, notDone, onAbort, pause, reconnectMs } from "./call.js";
 import { EventStream, throwIfFinal } from "./events.js";
+import { leaveAfter } from "./transport.js";
 /** How many of the latest events wait for a busy consumer. */
 const BACKLOG = 3;
 /** It gives up if there is no first answer within `timeout`. After that it reconnects for as long as it takes. */
@@ -40,6 +41,7 @@ export async function* watch(transport, path, timeout, closed, { signal, onRefus
             return;
         const { failure } = stream;
         throwIfFinal(failure, deadline === Number.POSITIVE_INFINITY);
+        leaveAfter(peer, failure);
         const wait = reconnectMs(failure, failures++);
         if (performance.now() + wait >= deadline)
             throw notDone(`cannot watch: ${failureText(failure)}`, failure);

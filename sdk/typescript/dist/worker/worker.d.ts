@@ -1,8 +1,8 @@
 export interface WorkerOptions {
     /** Nodes, or load balancers in front of them. A worker calls no others, so name several. */
     addresses: string | readonly string[];
-    /** A client token whose scope allows work on the type. */
-    token?: string | undefined;
+    /** A client token whose scope allows work on the type, or a function for it as for a client. */
+    token?: string | (() => string) | undefined;
     /** The CA certificates for https addresses, in PEM. By default those of Node.js. */
     ca?: string | Buffer | undefined;
     /** A PEM file to read `ca` from, once. It makes https the default scheme. */

@@ -11,7 +11,6 @@ import { SIGNALS, signalledWorkers } from "../signals.js";
 import { createClock } from "./clock.js";
 import { NotHeldError } from "./errors.js";
 import { Holder, parseReply } from "./holder.js";
-import { createLookup } from "./lookup.js";
 /** The longest sleep, because timers stand still while the machine is suspended. */
 const TICK_MS = 250;
 /** The least time between two log lines about failed calls. */
@@ -63,6 +62,8 @@ export class Worker {
     /** Those that must stop, but are still acquired. */
     #draining = new Set();
     #metrics = new Set();
+    /** The addresses whose last call has failed, or has no answer yet. */
+    #failed = new Set();
     #begun = false;
     #error;
     #request;
@@ -82,7 +83,7 @@ export class Worker {
         checkName(options.type, "a worker type");
         this.#options = { ...options, tags: { ...options.tags } };
         this.#path = `/workers/${segment(options.type)}`;
-        this.#transport = new Transport(options, createLookup());
+        this.#transport = new Transport(options);
         const nodes = this.#transport.seeds.length;
         this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout });
     }
@@ -263,12 +264,14 @@ export class Worker {
         const values = (metric) => report.running.map(([id]) => this.#runs.get(id)?.load.get(metric) ?? 0);
         const load = Object.fromEntries([...this.#metrics].map((metric) => [metric, values(metric)]));
         const body = JSON.stringify({ name, id: this.#id, address, zone, tags, capacity, ...report, load });
-        const { result, host, socket, ...answer } = await this.#exchange(node, cluster, {
+        const { result, peer, ...answer } = await this.#exchange(node, cluster, {
             method: "POST",
             path: this.#path,
             body,
         });
         const reply = result.kind === "reply" ? parseReply(result.value) : undefined;
+        if (reply || answer.status === 429)
+            this.#failed.delete(peer);
         if (reply) {
             const before = this.#holder.detail;
             this.#step({ kind: "replied", seq, cluster: answer.cluster, reply });
@@ -279,9 +282,7 @@ export class Worker {
         }
         const text = result.kind === "reply" ? "this is no Drover node: check the address" : failureText(result);
         const error = result.kind === "problem" ? rejection(result.problem) : new DroverError(text);
-        error.message = `${host}${answer.status ? ` answered ${answer.status}` : ""}: ${text}`;
-        if (answer.status !== 429)
-            socket?.destroy(); // the name may lead elsewhere by now
+        error.message = `${peer.address}${answer.status ? ` answered ${answer.status}` : ""}: ${text}`;
         this.#step({ kind: "failed", seq, ...answer, error });
         if (this.#holder.exited || this.#now() < this.#quietUntil)
             return; // after the exit, `run` throws the error
@@ -306,19 +307,23 @@ export class Worker {
                 ...(cluster && { "Drover-Cluster": cluster }),
             },
             unchecked: true,
-            onResponse: ({ statusCode = 0, headers, socket }) => {
-                answer.socket = socket;
+            onResponse: ({ statusCode = 0, headers }) => {
                 answer.status = statusCode;
                 answer.cluster = String(headers["drover-cluster"] ?? "");
             },
         };
         this.#request?.cancel("no answer in time");
+        if (request.method === "POST") {
+            if (this.#failed.has(peer))
+                peer.leave();
+            this.#failed.add(peer);
+        }
         const exchange = this.#transport.exchange(peer, options, request.method === "GET" ? readText : undefined);
         this.#request = exchange;
         const result = await exchange.result;
         if (this.#request === exchange)
             this.#request = undefined;
-        return { result, host: peer.address, ...answer };
+        return { result, peer, ...answer };
     }
     // Callbacks.
     async #handle(run) {

@@ -13,7 +13,7 @@ import {
 import type { RetryBudget } from "./budget.ts";
 import { isAutomatic } from "./keys.ts";
 import type { ShardMap } from "./shardmap.ts";
-import { avoid, type Exchange, isForeign, type Peer, type Result } from "./transport.ts";
+import { avoid, type Exchange, isForeign, leaveAfter, type Peer, type Result } from "./transport.ts";
 
 /** It also ends all retries in time: a type that the map calls durable keeps its keys for twice as long. */
 const MAX_TIMEOUT_MS = 300_000;
@@ -192,6 +192,7 @@ export class Call {
     clearTimeout(timer);
     removeListener();
     if (outcome.kind === "reply") this.#budget.recordSuccess();
+    else if (!this.#signal?.aborted) leaveAfter(peer, outcome);
     return outcome;
   }
 

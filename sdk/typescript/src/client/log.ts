@@ -5,7 +5,7 @@ import { parse } from "../json.ts";
 import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions, failureText, notDone, onAbort, pause, reconnectMs } from "./call.ts";
 import { EventStream, throwIfFinal } from "./events.ts";
-import type { Peer, Transport } from "./transport.ts";
+import { leaveAfter, type Peer, type Transport } from "./transport.ts";
 
 export interface ReadLogOptions extends CallOptions {
   /** Only entries after this position or cursor. By default, from the oldest that is kept. */
@@ -111,6 +111,7 @@ export async function* follow(
 
     throwIfFinal(stream.failure, deadline === Number.POSITIVE_INFINITY);
     const reason = failureText(stream.failure);
+    leaveAfter(peer, stream.failure);
     const wait = reconnectMs(stream.failure, failures++);
     if (performance.now() + wait >= deadline) throw notDone(`cannot follow the log: ${reason}`, stream.failure);
     onDisconnect?.(reason);

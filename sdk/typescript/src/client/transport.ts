@@ -4,10 +4,10 @@
 import { readFileSync } from "node:fs";
 import http, { type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import https from "node:https";
-import type { LookupFunction } from "node:net";
 import { createSecureContext } from "node:tls";
 import type { Problem } from "../errors.ts";
 import { isObject, parse } from "../json.ts";
+import { createLookup } from "./lookup.ts";
 
 const CONNECT_TIMEOUT_MS = 2000;
 /** Shorter than the node's two minutes, so that no request meets a connection that the node is closing. */
@@ -15,6 +15,8 @@ const IDLE_TIMEOUT_MS = 60_000;
 /** How long other nodes are preferred to one that could not be reached. */
 const AVOID_MS = 5000;
 const PROBE_INTERVAL_MS = 1000;
+/** A client leaves an address only so often, because all nodes may fail alike. */
+const LEAVE_INTERVAL_MS = 1000;
 /** How often a request without an answer has its node checked. */
 const CHECK_INTERVAL_MS = 200;
 /** It outlasts a pause of one second, and ends before the cluster has replaced a silent node. */
@@ -27,6 +29,10 @@ export interface Peer {
   readonly address: string;
   readonly hostname: string;
   readonly port: string;
+  /** Has its connections. */
+  agent: http.Agent;
+  /** Lets later requests reach another node, if the address stands for several. It acts once in an interval. */
+  readonly leave: (intervalMs?: number) => void;
   avoidUntil: number;
   /** Whether it has let a probe or a connection time out. It is then avoided until it answers a probe. */
   silent: boolean;
@@ -67,7 +73,7 @@ export type BodyReader = (response: IncomingMessage) => Promise<unknown>;
 
 export interface TransportOptions {
   addresses: string | readonly string[];
-  token?: string | undefined;
+  token?: string | (() => string) | undefined;
   ca?: string | Buffer | undefined;
   caFile?: string | undefined;
 }
@@ -82,8 +88,8 @@ export class Transport {
   /** Whether all configured addresses are loopback addresses, so that advertised ones may be too. */
   readonly #local: boolean;
   readonly #scheme: string;
-  readonly #agent: http.Agent;
-  readonly #headers: OutgoingHttpHeaders;
+  readonly #tls: https.AgentOptions | undefined;
+  readonly #token: TransportOptions["token"];
   readonly #peers = new Map<string, Peer>();
   readonly #nextProbe = new Map<Peer, number>();
   readonly #checking = new Set<Peer>();
@@ -91,20 +97,18 @@ export class Transport {
   #next = 0;
   #closed = false;
 
-  constructor({ addresses, token, ca, caFile }: TransportOptions, lookup?: LookupFunction) {
+  constructor({ addresses, token, ca, caFile }: TransportOptions) {
     const urls = [addresses].flat().map((address) => parseAddress(address, caFile ? "https" : "http"));
     if (!urls[0]) throw new TypeError('a client needs the address of a node, such as "http://127.0.0.1:8080"');
     this.#scheme = urls[0].protocol;
     if (urls.some((url) => url.protocol !== this.#scheme)) throw new TypeError("use one scheme for all addresses");
-    if (token && !/^[ -~]+$/.test(token)) throw new TypeError("the token must be printable ASCII, without a line end");
+    if (typeof token !== "function") authorization(token);
     if (caFile && ca) throw new TypeError("give either ca or caFile");
     if (caFile && this.#scheme !== "https:") throw new TypeError("caFile is set, but the addresses are plain HTTP");
-    const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS, ...(lookup && { lookup }) };
-    this.#agent =
-      this.#scheme === "https:"
-        ? new https.Agent({ ...options, secureContext: createSecureContext({ ca: caFile ? readCA(caFile) : ca }) })
-        : new http.Agent(options);
-    this.#headers = token ? { Authorization: `Bearer ${token}` } : {};
+    if (this.#scheme === "https:") {
+      this.#tls = { secureContext: createSecureContext({ ca: caFile ? readCA(caFile) : ca }) };
+    }
+    this.#token = token;
     this.seeds = urls.map((url) => this.#intern(url));
     this.#local = urls.every(isLoopback);
   }
@@ -132,15 +136,21 @@ export class Transport {
   /** Sends a request. If the node goes silent, it gives up a GET, and any request that is not sent yet. */
   exchange(peer: Peer, options: Request, read: BodyReader = readJSON): Exchange {
     const { method, path, headers, body, unchecked, onResponse } = options;
-    if (this.#closed) return { result: Promise.resolve({ kind: "lost", sent: false, cause: CLOSED }), cancel() {} };
+    if (this.#closed) return unsent(CLOSED);
+    let token: OutgoingHttpHeaders;
+    try {
+      token = authorization(typeof this.#token === "function" ? this.#token().trim() : this.#token);
+    } catch (cause) {
+      return unsent(new Error(`the token function has failed: ${cause}`, { cause }));
+    }
     const cluster = this.cluster && !this.seeds.includes(peer) ? { "Drover-Cluster": this.cluster } : {};
     const request = (this.#scheme === "https:" ? https : http).request({
-      agent: this.#agent,
+      agent: peer.agent,
       hostname: peer.hostname,
       port: peer.port,
       method,
       path,
-      headers: { ...this.#headers, ...cluster, ...pathHeader(path), ...headers },
+      headers: { ...token, ...cluster, ...pathHeader(path), ...headers },
     });
     let sent = false;
     let cancelled = false;
@@ -204,7 +214,7 @@ export class Transport {
   close(): void {
     this.#closed = true;
     for (const request of this.#requests) request.destroy(new Error(CLOSED));
-    this.#agent.destroy();
+    for (const { agent } of this.#peers.values()) agent.destroy();
   }
 
   async #probe(peer: Peer): Promise<void> {
@@ -245,10 +255,23 @@ export class Transport {
   }
 
   #intern({ host, hostname, port }: URL): Peer {
-    const peer: Peer = this.#peers.get(host) ?? {
+    const known = this.#peers.get(host);
+    if (known) return known;
+    let [leaves, leftAt] = [0, -Infinity];
+    const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS, lookup: createLookup(() => leaves) };
+    const createAgent = () => (this.#tls ? new https.Agent({ ...options, ...this.#tls }) : new http.Agent(options));
+    const peer: Peer = {
       address: host,
       hostname: hostname.replace(/[[\]]/g, ""),
       port,
+      agent: createAgent(),
+      leave: (intervalMs = 0) => {
+        if (!this.seeds.includes(peer) || performance.now() < leftAt + intervalMs) return;
+        [leaves, leftAt] = [leaves + 1, performance.now()];
+        peer.agent.maxFreeSockets = 0; // closes those in use when their requests end
+        for (const socket of Object.values(peer.agent.freeSockets).flat()) socket?.destroy();
+        peer.agent = createAgent();
+      },
       avoidUntil: 0,
       silent: false,
       probe: () => void this.#probe(peer),
@@ -258,6 +281,21 @@ export class Transport {
     this.#peers.set(host, peer);
     return peer;
   }
+}
+
+function unsent(cause: unknown): Exchange {
+  return { result: Promise.resolve({ kind: "lost", sent: false, cause }), cancel() {} };
+}
+
+function authorization(token: string | undefined): OutgoingHttpHeaders {
+  if (token && !/^[ -~]+$/.test(token)) throw new TypeError("the token must be printable ASCII, without a line end");
+  return token ? { Authorization: `Bearer ${token}` } : {};
+}
+
+/** Leaves a configured address that is silent or unavailable. */
+export function leaveAfter(peer: Peer, result: Result): void {
+  const unavailable = result.kind === "problem" && result.problem.status === 503 && !result.problem.overloaded;
+  if (unavailable || result.kind === "lost") peer.leave(LEAVE_INTERVAL_MS);
 }
 
 /** Repeats a path that has escapes, so that the node notices if a proxy decodes and resolves it. */

@@ -5,7 +5,7 @@ import { RefusedError } from "../errors.ts";
 import { parse } from "../json.ts";
 import { failureText, notDone, onAbort, pause, reconnectMs } from "./call.ts";
 import { EventStream, type ServerEvent, throwIfFinal } from "./events.ts";
-import type { Peer, Transport } from "./transport.ts";
+import { leaveAfter, type Peer, type Transport } from "./transport.ts";
 
 /** How many of the latest events wait for a busy consumer. */
 const BACKLOG = 3;
@@ -54,6 +54,7 @@ export async function* watch(
 
     const { failure } = stream;
     throwIfFinal(failure, deadline === Number.POSITIVE_INFINITY);
+    leaveAfter(peer, failure);
     const wait = reconnectMs(failure, failures++);
     if (performance.now() + wait >= deadline) throw notDone(`cannot watch: ${failureText(failure)}`, failure);
     onDisconnect?.(failureText(failure));

@@ -2,9 +2,8 @@
 // user, except listeners of signals at its end, so no step begins within another.
 
 import { randomInt, randomUUID } from "node:crypto";
-import type { Socket } from "node:net";
 import { failureText, pause, rejection } from "../client/call.ts";
-import { type Exchange, type Request, readText, segment, Transport } from "../client/transport.ts";
+import { type Exchange, type Peer, type Request, readText, segment, Transport } from "../client/transport.ts";
 import { shardOf } from "../client/xxh64.ts";
 import { DroverError } from "../errors.ts";
 import { checkName } from "../service/protocol.ts";
@@ -13,7 +12,6 @@ import { SIGNALS, signalledWorkers } from "../signals.ts";
 import { createClock } from "./clock.ts";
 import { NotHeldError } from "./errors.ts";
 import { type Command, type Event, type Grant, Holder, parseReply } from "./holder.ts";
-import { createLookup } from "./lookup.ts";
 
 /** The longest sleep, because timers stand still while the machine is suspended. */
 const TICK_MS = 250;
@@ -34,8 +32,8 @@ const ECHO_MS = 1000;
 export interface WorkerOptions {
   /** Nodes, or load balancers in front of them. A worker calls no others, so name several. */
   addresses: string | readonly string[];
-  /** A client token whose scope allows work on the type. */
-  token?: string | undefined;
+  /** A client token whose scope allows work on the type, or a function for it as for a client. */
+  token?: string | (() => string) | undefined;
   /** The CA certificates for https addresses, in PEM. By default those of Node.js. */
   ca?: string | Buffer | undefined;
   /** A PEM file to read `ca` from, once. It makes https the default scheme. */
@@ -140,6 +138,8 @@ export class Worker {
   /** Those that must stop, but are still acquired. */
   readonly #draining = new Set<Run>();
   readonly #metrics = new Set<string>();
+  /** The addresses whose last call has failed, or has no answer yet. */
+  readonly #failed = new Set<Peer>();
   #begun = false;
   #error: Error | undefined;
   #request: Exchange | undefined;
@@ -159,7 +159,7 @@ export class Worker {
     checkName(options.type, "a worker type");
     this.#options = { ...options, tags: { ...options.tags } };
     this.#path = `/workers/${segment(options.type)}`;
-    this.#transport = new Transport(options, createLookup());
+    this.#transport = new Transport(options);
     const nodes = this.#transport.seeds.length;
     this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout });
   }
@@ -331,12 +331,13 @@ export class Worker {
     const values = (metric: string) => report.running.map(([id]) => this.#runs.get(id)?.load.get(metric) ?? 0);
     const load = Object.fromEntries([...this.#metrics].map((metric) => [metric, values(metric)]));
     const body = JSON.stringify({ name, id: this.#id, address, zone, tags, capacity, ...report, load });
-    const { result, host, socket, ...answer } = await this.#exchange(node, cluster, {
+    const { result, peer, ...answer } = await this.#exchange(node, cluster, {
       method: "POST",
       path: this.#path,
       body,
     });
     const reply = result.kind === "reply" ? parseReply(result.value) : undefined;
+    if (reply || answer.status === 429) this.#failed.delete(peer);
     if (reply) {
       const before = this.#holder.detail;
       this.#step({ kind: "replied", seq, cluster: answer.cluster, reply });
@@ -346,8 +347,7 @@ export class Worker {
     }
     const text = result.kind === "reply" ? "this is no Drover node: check the address" : failureText(result);
     const error = result.kind === "problem" ? rejection(result.problem) : new DroverError(text);
-    error.message = `${host}${answer.status ? ` answered ${answer.status}` : ""}: ${text}`;
-    if (answer.status !== 429) socket?.destroy(); // the name may lead elsewhere by now
+    error.message = `${peer.address}${answer.status ? ` answered ${answer.status}` : ""}: ${text}`;
     this.#step({ kind: "failed", seq, ...answer, error });
     if (this.#holder.exited || this.#now() < this.#quietUntil) return; // after the exit, `run` throws the error
     this.#quietUntil = this.#now() + QUIET_MS;
@@ -364,7 +364,7 @@ export class Worker {
   /** It needs no timeout, because the next request cancels it. */
   async #exchange(node: number, cluster: string, request: Request) {
     const peer = this.#transport.seeds[node] ?? this.#transport.anyPeer();
-    const answer: { status: number; cluster: string; socket?: Socket } = { status: 0, cluster: "" };
+    const answer = { status: 0, cluster: "" };
     const options: Request = {
       ...request,
       headers: {
@@ -373,18 +373,21 @@ export class Worker {
         ...(cluster && { "Drover-Cluster": cluster }),
       },
       unchecked: true,
-      onResponse: ({ statusCode = 0, headers, socket }) => {
-        answer.socket = socket;
+      onResponse: ({ statusCode = 0, headers }) => {
         answer.status = statusCode;
         answer.cluster = String(headers["drover-cluster"] ?? "");
       },
     };
     this.#request?.cancel("no answer in time");
+    if (request.method === "POST") {
+      if (this.#failed.has(peer)) peer.leave();
+      this.#failed.add(peer);
+    }
     const exchange = this.#transport.exchange(peer, options, request.method === "GET" ? readText : undefined);
     this.#request = exchange;
     const result = await exchange.result;
     if (this.#request === exchange) this.#request = undefined;
-    return { result, host: peer.address, ...answer };
+    return { result, peer, ...answer };
   }
 
   // Callbacks.

@@ -1,14 +1,15 @@
-// Name lookups for a worker, which must reach its nodes while the name service is slow or down.
+// Name lookups that let a client or a worker reach its nodes while the name service is slow or down.
 import dns from "node:dns";
-import { pause } from "../client/call.js";
+import { setTimeout as sleep } from "node:timers/promises";
 /** After this long, the last good addresses stand in for a lookup. */
 const LOOKUP_WAIT_MS = 100;
-/** Each new connection looks its name up, and a lookup outlives the attempt that has started it. */
-export function createLookup() {
-    const names = new Map();
+/**
+ * Returns the lookup for one name. Each new connection looks it up, and a lookup outlives the attempt that has started
+ * it. Connecting begins with the address at the index `first()`, modulo their number.
+ */
+export function createLookup(first) {
+    const name = {};
     return (hostname, options, callback) => {
-        const name = names.get(hostname) ?? {};
-        names.set(hostname, name);
         name.lookup ??= {
             startedAt: performance.now(),
             ended: new Promise((resolve) => {
@@ -23,7 +24,8 @@ export function createLookup() {
         };
         const { ended, startedAt } = name.lookup;
         const answer = (error) => {
-            const { addresses = [] } = name;
+            const all = name.addresses ?? [];
+            const addresses = [...all.slice(first() % all.length), ...all.slice(0, first() % all.length)];
             if (!addresses[0])
                 callback(error instanceof Error ? error : new Error(`${hostname} has no address`), []);
             else if (options.all)
@@ -32,7 +34,7 @@ export function createLookup() {
                 callback(null, addresses[0].address, addresses[0].family);
         };
         const left = Math.max(startedAt + LOOKUP_WAIT_MS - performance.now(), 0);
-        const waited = name.addresses ? Promise.race([ended, pause(left, [])]) : ended;
+        const waited = name.addresses ? Promise.race([ended, sleep(left)]) : ended;
         waited.then(answer, answer);
     };
 }

@@ -1,8 +1,8 @@
-// Name lookups for a worker, which must reach its nodes while the name service is slow or down.
+// Name lookups that let a client or a worker reach its nodes while the name service is slow or down.
 
 import dns, { type LookupAddress } from "node:dns";
 import type { LookupFunction } from "node:net";
-import { pause } from "../client/call.ts";
+import { setTimeout as sleep } from "node:timers/promises";
 
 /** After this long, the last good addresses stand in for a lookup. */
 const LOOKUP_WAIT_MS = 100;
@@ -14,12 +14,13 @@ interface Name {
   addresses?: LookupAddress[];
 }
 
-/** Each new connection looks its name up, and a lookup outlives the attempt that has started it. */
-export function createLookup(): LookupFunction {
-  const names = new Map<string, Name>();
+/**
+ * Returns the lookup for one name. Each new connection looks it up, and a lookup outlives the attempt that has started
+ * it. Connecting begins with the address at the index `first()`, modulo their number.
+ */
+export function createLookup(first: () => number): LookupFunction {
+  const name: Name = {};
   return (hostname, options, callback) => {
-    const name = names.get(hostname) ?? {};
-    names.set(hostname, name);
     name.lookup ??= {
       startedAt: performance.now(),
       ended: new Promise<Error | null>((resolve) => {
@@ -33,13 +34,14 @@ export function createLookup(): LookupFunction {
     };
     const { ended, startedAt } = name.lookup;
     const answer = (error?: unknown) => {
-      const { addresses = [] } = name;
+      const all = name.addresses ?? [];
+      const addresses = [...all.slice(first() % all.length), ...all.slice(0, first() % all.length)];
       if (!addresses[0]) callback(error instanceof Error ? error : new Error(`${hostname} has no address`), []);
       else if (options.all) callback(null, addresses);
       else callback(null, addresses[0].address, addresses[0].family);
     };
     const left = Math.max(startedAt + LOOKUP_WAIT_MS - performance.now(), 0);
-    const waited: Promise<unknown> = name.addresses ? Promise.race([ended, pause(left, [])]) : ended;
+    const waited: Promise<unknown> = name.addresses ? Promise.race([ended, sleep(left)]) : ended;
     waited.then(answer, answer);
   };
 }
