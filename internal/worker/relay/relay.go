@@ -54,6 +54,9 @@ type Relay struct {
 	// These are set before the first call.
 	Calls  *rpc.Client
 	Leader func() sharding.Member
+	// CutOff reports whether this node knows that waiting for a leader is futile, which an election does not show. It
+	// is asked only about a batch that has failed or stalled.
+	CutOff func() bool
 	// Check returns an error unless this node's map has a type as a worker type.
 	Check func(sharding.TypeName) error
 
@@ -178,6 +181,9 @@ func (r *Relay) send(t sharding.TypeName, q *queue) {
 		replies, err := r.ask(t, calls)
 		_, refused := errors.AsType[*problem.Error](err)
 		repeat = err != nil && (!refused || rpc.HasKind(err, problem.UnknownOutcome))
+		if repeat && r.CutOff() { // a load balancer would go on sending calls that hang
+			repeat, err = false, errNoLeader
+		}
 		if repeat {
 			time.Sleep(retryInterval)
 			continue
@@ -203,11 +209,14 @@ func (r *Relay) ask(t sharding.TypeName, calls []*pending) (replies []workerapi.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	go func() { // a slow leader is awaited, but a hung one only until it has a successor
+	go func() { // a slow leader is awaited, but a hung one only until it has a successor or this node is cut off
 		for ctx.Err() == nil && r.Leader() == leader {
 			select {
 			case <-ctx.Done():
 			case <-time.After(retryInterval):
+				if r.CutOff() {
+					cancel()
+				}
 			}
 		}
 		cancel()

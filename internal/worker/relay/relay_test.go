@@ -38,7 +38,7 @@ func newRelay(check func(context.Context, sharding.TypeName, []workerapi.Call) e
 	}))
 	return &Relay{
 		Calls: &rpc.Client{Self: self, Transport: local{}, Local: mux}, Leader: func() sharding.Member { return self },
-		Check: func(sharding.TypeName) error { return nil },
+		Check: func(sharding.TypeName) error { return nil }, CutOff: func() bool { return false },
 	}
 }
 
@@ -178,5 +178,26 @@ func TestWaits(t *testing.T) {
 		assert.Zero(t, wait(7, func() {}), "it has been removed")
 		assert.Empty(t, r.waiting)
 		assert.Len(t, r.changed, 1)
+	})
+}
+
+func TestNodeThatIsCutOffHoldsNoCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var hangs atomic.Bool
+		r := newRelay(func(ctx context.Context, _ sharding.TypeName, _ []workerapi.Call) error {
+			if hangs.Load() {
+				<-ctx.Done()
+			}
+			return rpc.ErrNotLeader
+		})
+		known := time.Now().Add(time.Second)
+		r.CutOff = func() bool { return !time.Now().Before(known) }
+		for _, hang := range []bool{true, true, false} { // the first call is under way when the node finds out
+			hangs.Store(hang)
+			_, err := r.Call(t.Context(), "t", callOf(1, 0))
+			assert.True(t, rpc.HasKind(err, problem.Unavailable), err)
+			assert.WithinRange(t, time.Now(), known, known.Add(2*retryInterval))
+			known = time.Now()
+		}
 	})
 }
