@@ -209,6 +209,25 @@ func TestWorkerRunReportsFailures(t *testing.T) {
 	require.Contains(t, cli(t, "cluster", "workers", workerType, "--address", w.node.http), "no disk")
 }
 
+// By default, systemd signals all processes of a unit, so a program may end before the wrapper has seen its own signal.
+func TestWorkerRunCountsNoFailureInAStop(t *testing.T) {
+	beside(t)
+	w := newWrappers(t, 2, "worker.expect = 2")
+	stays := w.start("stays", stubbornProgram)
+	stopped := w.start("stopped", `echo $$ >"$DIR/pid"; `+stubbornProgram, "--linger", "2s")
+	w.await(w.programs, stays, stopped)
+	program, err := strconv.Atoi(w.read("pid"))
+	require.NoError(t, err)
+	w.node.pause() // no handoff comes first
+	stopped.signal(syscall.SIGTERM)
+	require.NoError(t, syscall.Kill(-program, syscall.SIGTERM))
+	w.until("it has noticed", func() bool { return strings.Contains(stopped.log(), "shard=") })
+	w.node.resume()
+	require.Zero(t, stopped.awaitEnd())
+	w.await(w.programs, stays)
+	require.NotContains(t, stopped.log(), "handler has failed")
+}
+
 // A wrapper that is resumed between SIGTERM and the end of its lease keeps its shards. They must work again, or move.
 func TestWorkerRunAfterALateRenewal(t *testing.T) {
 	beside(t)

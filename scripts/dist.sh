@@ -78,7 +78,7 @@ package() { # folder of the program
   v=$(debian_version)
   install -D -m 755 "$1/drover" "$root/usr/bin/drover"
   install -D -m 644 packaging/drover.service "$root/lib/systemd/system/drover.service"
-  install -m 644 packaging/drover-check.service "$root/lib/systemd/system"
+  install -m 644 packaging/drover-{check,worker@}.service "$root/lib/systemd/system"
   install -D -m 644 packaging/node.toml "$root/usr/share/drover/node.toml" # postinst copies it to /etc
   install -d -m 750 "$root/etc/drover" "$root/etc/drover/tls"
   install -D -m 644 "$parts/completions/drover.bash" "$root/usr/share/bash-completion/completions/drover"

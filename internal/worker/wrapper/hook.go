@@ -97,7 +97,7 @@ func (h *hook) loop(ctx context.Context) {
 		select {
 		case c := <-h.changes:
 			h.wanted = c.shards
-			c.result <- h.apply()
+			c.result <- h.retryIfStopping(h.apply)
 			retry = sys.Now().Add(afterChange) // the worker repeats a failed change sooner, without its new shards
 		case <-fellBack:
 			h.log.Warn("the hook was run with no shard, because the lease was about to expire")

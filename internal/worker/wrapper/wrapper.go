@@ -20,6 +20,9 @@ import (
 	"github.com/droverhq/drover/worker"
 )
 
+// signalSkew is how long after a program the wrapper may notice a signal that both have got.
+const signalSkew = 250 * time.Millisecond
+
 // Config describes a wrapper.
 type Config struct {
 	Worker     worker.Config // without callbacks, and with a Logger
@@ -32,6 +35,7 @@ type Config struct {
 
 type wrapper struct {
 	Config
+	leave      <-chan struct{} // closed when the worker is told to stop
 	log        *slog.Logger
 	warnings   logging.Limiter
 	supervisor *supervisor.Client
@@ -42,7 +46,7 @@ type wrapper struct {
 
 // Run works until leave ends, and then hands off its shards. The end of abort stops them without a handoff.
 func Run(leave, abort context.Context, c Config) (err error) {
-	w := &wrapper{Config: c, shards: map[*worker.Shard]struct{}{}}
+	w := &wrapper{Config: c, leave: leave.Done(), shards: map[*worker.Shard]struct{}{}}
 	w.log = c.Worker.Logger.With("type", c.Worker.Type, "worker", c.Worker.Name)
 	w.warnings.Every = 10 * time.Second
 	hook := &hook{wrapper: w, changes: make(chan change)}
@@ -53,7 +57,9 @@ func Run(leave, abort context.Context, c Config) (err error) {
 		c.Worker.Handle = w.runChild
 	}
 	if c.Hook || c.Health != "" {
-		c.Worker.Health = func(context.Context) error { return cmp.Or(hook.health(), w.checkHealth()) }
+		c.Worker.Health = func(context.Context) error {
+			return cmp.Or(hook.health(), w.retryIfStopping(w.checkHealth))
+		}
 	}
 	member, err := worker.New(c.Worker)
 	if err != nil {
@@ -137,6 +143,12 @@ func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
 			case result.Due && ctx.Err() == nil:
 				w.warn("the programs are stopped until the lease is renewed", shard)
 			case result.Failure != "" && ctx.Err() == nil:
+				stopping := w.awaitStop()
+				if stopping {
+					w.warn("a program has ended before its handoff: stop only this command, as with KillMode=mixed",
+						shard)
+					return nil
+				}
 				return errors.New(result.Failure)
 			case ctx.Err() == nil:
 				w.warn("a program has exited with 0, and is started again", shard)
@@ -152,6 +164,30 @@ func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
 		}
 		job.Set(times)
 	}
+}
+
+// awaitStop reports whether the worker is told to stop, now or within signalSkew. A service manager may signal the
+// programs too, as systemd does by default, so their end is then no failure.
+func (w *wrapper) awaitStop() bool {
+	select {
+	case <-w.leave:
+		return true
+	case <-time.After(signalSkew):
+		return false
+	}
+}
+
+// retryIfStopping runs a command, and once more if the signal that stops the worker may have ended it.
+func (w *wrapper) retryIfStopping(run func() error) error {
+	err := run()
+	if err == nil {
+		return nil
+	}
+	stopping := w.awaitStop()
+	if stopping {
+		return run()
+	}
+	return err
 }
 
 // warn logs what may happen to all shards at once.
