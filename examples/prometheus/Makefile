@@ -1,6 +1,6 @@
 DROVER ?= ../../bin/drover
 PORT ?= 8080
-export TARGETS_PORT ?= 9100
+export TARGETS_PORT ?= 18100
 
 .PHONY: run
 run: $(DROVER)

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs one Prometheus, and the worker that gives it targets. Usage: ./worker.sh w4
 set -eu
-export DROVER_WORKER="${1:-$DROVER_WORKER}" TARGETS_PORT="${TARGETS_PORT:-9100}"
+export DROVER_WORKER="${1:-$DROVER_WORKER}" TARGETS_PORT="${TARGETS_PORT:-18100}"
 export DIR="data-$DROVER_WORKER" SERVER="127.0.0.1:$((TARGETS_PORT + ${DROVER_WORKER#w}))"
 
 mkdir -p "$DIR"

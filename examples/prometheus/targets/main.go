@@ -43,7 +43,7 @@ type status struct {
 func (t *targets) list(w http.ResponseWriter, _ *http.Request) {
 	var groups []any
 	for i := range count {
-		labels := map[string]string{"instance": fmt.Sprint("app-", i), "__metrics_path__": fmt.Sprint("/metrics/", i)}
+		labels := map[string]string{"app": fmt.Sprint("app-", i), "__metrics_path__": fmt.Sprint("/metrics/", i)}
 		groups = append(groups, map[string]any{"targets": []string{t.address}, "labels": labels})
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -89,7 +89,7 @@ func (t *targets) status() status {
 }
 
 func main() {
-	t := &targets{address: "127.0.0.1:" + cmp.Or(os.Getenv("TARGETS_PORT"), "9100")}
+	t := &targets{address: "127.0.0.1:" + cmp.Or(os.Getenv("TARGETS_PORT"), "18100")}
 	http.HandleFunc("GET /targets", t.list)
 	http.HandleFunc("GET /metrics/{target}", t.scrape)
 	http.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
