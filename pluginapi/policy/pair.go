@@ -20,8 +20,8 @@ const (
 	disruption = 4
 	// A call tries to make room for so many shards without an owner.
 	mostUnowned = 8
-	// Small gains would send the same shards from node to node. So a pair may move a shard again only for a rule, or
-	// while there is at most one such repeat for so many shards that have moved.
+	// Small gains would send the same shards from node to node. So except for a rule, a pair may move a shard that
+	// has just moved only once more, and only one of so many such shards.
 	movesPerRepeat = 4
 	// There are so many possible pairs that noise keeps making one look useful. So after this many calls without a
 	// move, a placement counts as settled, and the next pair must gain twice as much. So many single moves in one plan
@@ -34,7 +34,7 @@ type offer struct {
 	shard, broken uint32 // the rules that it breaks there
 	part          [maxLoads]float64
 	amount        [maxLoads]int64
-	moved         bool // since the placement was settled
+	moves         uint8 // among the last ones
 	searched      bool
 	alternative   int // once it is searched, the best other node with room for it
 }
@@ -61,7 +61,8 @@ type pairing struct {
 	*search
 	offers     [][]offer // by node
 	engaged    []bool    // by node; each is in one pair at a time
-	moved      []bool    // by shard, or nil
+	moves      []uint8   // by shard, how many of the last moves were its own
+	repeats    int       // how many more of those a pair may move again
 	means      [][maxLoads]float64
 	noise      float64 // the part by which a balanced figure may be off
 	settled    bool    // the next pair has to clear higher thresholds
@@ -84,12 +85,7 @@ func (t *search) findPairs(most int) (moves []pluginapi.Move) {
 			e.engaged[owner], e.engaged[r.to] = true, true
 		}
 	}
-	if len(t.memo.moved) > 0 {
-		e.moved = make([]bool, len(t.at))
-	}
-	for _, shard := range t.memo.moved {
-		e.moved[int(shard)%len(t.at)] = true
-	}
+	e.countMoves()
 	e.reopen()
 	unowned, spent := e.unowned(), uint64(0)
 	for len(moves) < most && len(t.memo.reservations)+2 <= mostReservations && t.affordable > 0 && t.steps > 0 {
@@ -117,6 +113,19 @@ func (t *search) findPairs(most int) (moves []pluginapi.Move) {
 		}
 	}
 	return moves
+}
+
+// countMoves reads the last moves from the memo.
+func (e *pairing) countMoves() {
+	shards := 0
+	e.moves = make([]uint8, len(e.at))
+	for _, shard := range e.memo.moved {
+		if int(shard) < len(e.moves) {
+			shards += int(bit(e.moves[shard] == 0))
+			e.moves[shard] = min(e.moves[shard]+1, 2)
+		}
+	}
+	e.repeats = shards/movesPerRepeat - (len(e.memo.moved) - shards)
 }
 
 // reopen lets the nodes give again that had no single move.
@@ -193,7 +202,7 @@ func (e *pairing) unowned() (offers []offer) {
 
 func (e *pairing) newOffer(shard, broken uint32) offer {
 	e.selectShard(shard)
-	o := offer{shard: shard, broken: broken, part: e.part, moved: e.moved != nil && e.moved[shard]}
+	o := offer{shard: shard, broken: broken, part: e.part, moves: e.moves[shard]}
 	for r := range e.limits {
 		o.amount[r] = max(e.amount[r], 0)
 	}
@@ -384,8 +393,8 @@ func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
 		return
 	}
 	p := pair{x: x, y: y, a: a, b: b, c: c, price: e.priceOf(x, b) + e.priceOf(y, c), gain: gain}
-	repeats := bit(x.moved) + bit(y.moved)
-	if repeats > 0 && mends == 0 && (e.memo.repeats+repeats)*movesPerRepeat > uint64(len(e.memo.moved)) {
+	repeats := uint64(x.moves + y.moves)
+	if repeats > 0 && mends == 0 && (int(repeats) > e.repeats || max(x.moves, y.moves) > 1) {
 		return
 	}
 	factor := float64(p.price*(1+repeats)) / 2

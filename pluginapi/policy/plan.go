@@ -30,7 +30,7 @@ func (t *search) plan(limits pluginapi.MoveLimits) pluginapi.Plan {
 func (t *search) remember(moves []pluginapi.Move) {
 	m, isMeasured := &t.memo, func(c column) bool { return c.measured }
 	if len(t.limits) == 0 || !t.measured && !slices.ContainsFunc(t.limits, isMeasured) {
-		m.quietCalls, m.moved, m.repeats = 0, nil, 0
+		m.quietCalls, m.moved = 0, nil
 		return
 	}
 	switch {
@@ -39,14 +39,11 @@ func (t *search) remember(moves []pluginapi.Move) {
 	case !m.pairsFirst:
 		m.quietCalls = min(m.quietCalls+1, settledCalls)
 	}
-	for _, move := range moves[max(len(moves)-mostMoved, 0):] {
-		if slices.Contains(m.moved, move.Shard) {
-			m.repeats++
-		} else {
-			m.moved = append(m.moved, move.Shard)
-		}
+	for _, move := range moves {
+		m.moved = append(m.moved, move.Shard)
 	}
-	if m.quietCalls == settledCalls || len(m.moved) > mostMoved { // so many moves leave room for some repeats
-		m.moved, m.repeats = nil, 0
+	m.moved = m.moved[max(len(m.moved)-mostMoved, 0):]
+	if m.quietCalls == settledCalls {
+		m.moved = nil
 	}
 }

@@ -41,6 +41,9 @@ func (s *searcher) fillToLimits(h *history, seed uint64) error {
 			continue
 		}
 		total := fill * capacity(terms, term)
+		if term.Of != "#shards" { // noise would decide whether the shards fit at all
+			total = min(fill, 0.98) * capacity(terms, term)
+		}
 		switch rate := total / float64(len(h.nodes)); {
 		case term.Of == "#shards" && total >= 1 && total <= maxSettledShards:
 			h.setShards(int(total))
