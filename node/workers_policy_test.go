@@ -65,9 +65,9 @@ func (f *policyFleet) join(name, zone string, stopping time.Duration) *poller {
 			defer count(-1, id)
 			for ctx.Err() == nil {
 				s.SetLoad("cost", map[bool]float64{false: 10, true: 100}[count(0, id)])
-				time.Sleep(200 * time.Millisecond)
+				bubble.Sleep(200 * time.Millisecond)
 			}
-			time.Sleep(stopping)
+			bubble.Sleep(stopping)
 			return nil
 		}
 	})

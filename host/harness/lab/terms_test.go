@@ -1,12 +1,14 @@
 package lab_test
 
 import (
+	"encoding/json"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/encoding/snapshotfile"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/policy"
 	"github.com/droverhq/drover/strategies/leastshard"
@@ -44,4 +46,19 @@ func TestHardLimitIsJudged(t *testing.T) {
 	a, err := lab.Native("five", wrong).Allocate(t.Context(), lab.NewCluster(2, 12), nil)
 	require.NoError(t, err)
 	assert.ErrorContains(t, a.Err, `hard Limit "five"`)
+}
+
+func TestInputFilesSayWhetherShardsAreStoppable(t *testing.T) {
+	text, err := lab.NewCluster(2, 2).Stoppable().MaxShards(7).MarshalJSON()
+	require.NoError(t, err)
+	var tree map[string]any
+	require.NoError(t, json.Unmarshal(text, &tree))
+	file, err := snapshotfile.FromTree(tree)
+	require.NoError(t, err)
+	assert.True(t, file.Snapshot.Stoppable)
+	assert.EqualValues(t, 7, file.Snapshot.MaxShards)
+
+	tree["stoppable"] = []any{}
+	_, err = snapshotfile.FromTree(tree)
+	assert.ErrorContains(t, err, "want true or false")
 }

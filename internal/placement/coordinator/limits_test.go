@@ -29,10 +29,21 @@ func (evenCost) Policy(*policy.Config) policy.Policy {
 	return policy.Policy{Balance: []policy.Load{{Of: "cost"}}}
 }
 
+// oneFreePlace evens out the cost, with room for four shards on a worker, and five on w3.
+type oneFreePlace struct{}
+
+func (oneFreePlace) Policy(c *policy.Config) policy.Policy {
+	p := evenCost{}.Policy(c)
+	p.Limit = []policy.Limit{{Of: policy.Shards, Hard: true,
+		Most: func(n *pluginapi.Node) uint64 { return map[bool]uint64{false: 4, true: 5}[n.Name == "w3"] },
+	}}
+	return p
+}
+
 // namedPolicies are strategies that modules runs with a memo.
 var namedPolicies = map[[32]byte]pluginapi.Strategy{
 	specOf("five").Digest: policy.Strategy[roomForFive]{}, specOf("five too").Digest: policy.Strategy[roomForFive]{},
-	specOf("cost").Digest: policy.Strategy[evenCost]{},
+	specOf("cost").Digest: policy.Strategy[evenCost]{}, specOf("free").Digest: policy.Strategy[oneFreePlace]{},
 }
 
 // newLimitedRig has 4 shards on each of the workers w1, w2 and w3. Each costs 10.
@@ -97,24 +108,17 @@ func TestShardsWaitForRoom(t *testing.T) {
 	}
 }
 
-// By the mean of the only known figure, both workers would have room.
+// w2 reports late. By the mean of the known figures, the fallback would find room on it.
 func TestNewLeaderWaitsForTheFiguresOfANode(t *testing.T) {
 	r := newLimitedRig(t, "five", nil)
 	r.named["w3"].silent = true
 	r.runWithin(time.Minute)
-	small := protocol.ShardValue{Shard: sharding.ShardID(r.shardsOn("")[0]), Value: 6}
+	small := protocol.ShardValue{Shard: sharding.ShardID(r.shardsOn("")[0]), Value: 7}
 	r.failOver()
 	r.m.loads.Restore(r.at, &protocol.LoadBackup{
 		Metrics: []protocol.Metric{{Type: "t", Name: "cost", Shards: []protocol.ShardValue{small}}},
 	})
-	r.named["w1"].nextAt, r.named["w2"].nextAt = r.at, r.at
-	load := r.named["w1"].load
-	r.named["w1"].load, r.named["w1"].call.Load, r.named["w2"].load, r.named["w2"].call.Load = nil, nil, nil, nil
-	r.runWithin(2 * time.Second)
-	r.named["w1"].load, r.named["w2"].load = load, load
-	r.named["w1"].nextAt, r.named["w2"].nextAt = r.at, r.at
-	r.tick()
-	r.named["w1"].nextAt, r.named["w2"].nextAt = r.at.Add(time.Second), r.at.Add(time.Second)
+	r.modules.fails, r.named["w1"].nextAt, r.named["w2"].nextAt = true, r.at, r.at.Add(2*time.Second)
 	r.runWithin(time.Minute)
 }
 
@@ -167,9 +171,9 @@ func TestLessPreferredWorkersTakeWhatDoesNotFit(t *testing.T) {
 	assert.Equal(t, []int{5, 7}, []int{r.named["w1"].shards(), r.named["large"].shards()})
 }
 
-// heat makes two shards of w1 cost 100.
-func (r *ruledRig) heat() (hot []uint32) {
-	hot = r.shardsOn("w1")[:2]
+// heat makes some shards of w1 cost 100.
+func (r *ruledRig) heat(shards int) (hot []uint32) {
+	hot = r.shardsOn("w1")[:shards]
 	for _, w := range r.named {
 		w.load = func(i uint32) float64 { return map[bool]float64{false: 10, true: 100}[slices.Contains(hot, i)] }
 	}
@@ -181,7 +185,7 @@ func TestExchangeByRelease(t *testing.T) {
 	r := newLimitedRig(t, "cost", func(s *protocol.WorkerSettings) { s.MaxShards, s.StartEvery = 4, 1_000_000 })
 	assert.True(t, r.input.Stoppable)
 	assert.EqualValues(t, 4, r.input.MaxShards)
-	hot := r.heat()
+	hot := r.heat(2)
 	r.named["w2"].hangs, r.named["w3"].hangs, r.notes = true, true, nil
 	r.until(func() bool { return len(r.shardsOn("")) > 0 })
 	assert.Len(t, r.input.Busy, 1, "the other shard has begun to stop at the same time")
@@ -198,10 +202,18 @@ func TestExchangeByRelease(t *testing.T) {
 func TestReleasedShardIsAskedForWhenItsPartnerStops(t *testing.T) {
 	r := newLimitedRig(t, "cost", func(s *protocol.WorkerSettings) { s.MaxShards = 4 })
 	r.m.schedulers.RebalanceInterval = time.Minute
-	r.heat()
+	r.heat(2)
 	r.named["w2"].hangs, r.named["w3"].hangs = true, true
 	r.until(func() bool { return len(r.shardsOn("")) > 0 })
 	r.run(time.Second)
 	r.named["w2"].hangs, r.named["w3"].hangs = false, false
 	assert.Less(t, r.until(func() bool { return r.running() == 12 }), time.Second)
+}
+
+func TestSecondMoveOfAnExchangeFollowsSoon(t *testing.T) {
+	r := newLimitedRig(t, "free", nil)
+	hot := r.heat(3)
+	r.until(func() bool { return len(r.shardsOn("w2")) == 3 })
+	assert.Less(t, r.until(func() bool { return len(r.shardsOn("w2")) == 4 }), 3*time.Second)
+	assert.True(t, slices.ContainsFunc(hot, func(shard uint32) bool { return r.owner(int(shard)) == "w2" }))
 }

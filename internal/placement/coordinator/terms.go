@@ -172,8 +172,12 @@ func (r *run) failedRequire() []finding.Finding {
 	if trap == "" {
 		return nil
 	}
-	return []finding.Finding{{Name: finding.FailedCall, Detail: "every rule forbids a node because of a Require" +
-		trap + ": correct its labels, stop it, or fix the policy"}}
+	what := "every rule forbids a node because of a Require"
+	if r.scheduler.Rules().Status() == protocol.RequireLimited {
+		what = "a node has no room because of a hard limit"
+	}
+	return []finding.Finding{{Name: finding.FailedCall, Detail: what + trap +
+		": correct its labels, stop it, or fix the policy"}}
 }
 
 func (r *run) takeTerms(c *scheduler.Call, terms *scheduler.Terms) {
