@@ -1,7 +1,6 @@
 package lab_test
 
 import (
-	"encoding/json"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -51,14 +50,11 @@ func TestHardLimitIsJudged(t *testing.T) {
 func TestInputFilesSayWhetherShardsAreStoppable(t *testing.T) {
 	text, err := lab.NewCluster(2, 2).Stoppable().MaxShards(7).MarshalJSON()
 	require.NoError(t, err)
-	var tree map[string]any
-	require.NoError(t, json.Unmarshal(text, &tree))
-	file, err := snapshotfile.FromTree(tree)
+	file, err := snapshotfile.Parse(text)
 	require.NoError(t, err)
 	assert.True(t, file.Snapshot.Stoppable)
 	assert.EqualValues(t, 7, file.Snapshot.MaxShards)
 
-	tree["stoppable"] = []any{}
-	_, err = snapshotfile.FromTree(tree)
+	_, err = snapshotfile.FromTree(map[string]any{"stoppable": []any{}})
 	assert.ErrorContains(t, err, "want true or false")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/internal/simulator/judge"
@@ -130,4 +131,24 @@ func TestACopyMisjudgesNoPolicy(t *testing.T) {
 	found = rehearse(inZone("nowhere", 300))
 	require.NotEmpty(t, found)
 	assert.Equal(t, finding.Unallocated, found[0].Name)
+}
+
+// withTerms sends a policy's terms along with its decisions, as a node does.
+type withTerms struct{ withPolicy }
+
+func (w withTerms) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
+	reply, _ := w.withPolicy.Call(a)
+	terms, err := w.Subject(&a).Strategy.Terms(w.t.Context(), a.Input)
+	reply.Terms = scheduler.TermsOf(terms.List)
+	return reply, err
+}
+
+func (withTerms) ResetMemos() {}
+
+func TestShardsMayWaitForRoomAtFullSize(t *testing.T) {
+	p := policy.Policy{Limit: []policy.Limit{{Of: policy.Shards, Most: policy.Each(5), Hard: true}}}
+	in := runner.OneNode("t", 6, pluginapi.Node{})
+	found, err := callAtFullSize(withTerms{withPolicy{t: t, policy: p}}, "t", mine, *in)
+	require.NoError(t, err)
+	require.Zero(t, found)
 }

@@ -131,8 +131,7 @@ func callAtFullSize(
 			return finding.Finding{Name: finding.FailedCall, Detail: call + " failed: " + f.Detail}, nil
 		}
 		for k, node := range reply.Homes.Nodes {
-			mayWait := reply.Terms != nil && in.Owners[ask.Shards[k]] == pluginapi.NoOwner
-			if node == pluginapi.NoTarget && !mayWait {
+			if node == pluginapi.NoTarget && !mayWait(reply.Terms, &in, ask.Shards[k]) {
 				return finding.Finding{Name: finding.Unallocated, Detail: call + " leaves shards without an owner"}, nil
 			}
 		}
@@ -149,4 +148,10 @@ func callAtFullSize(
 		}
 	}
 	return finding.Finding{}, nil
+}
+
+// mayWait reports whether a policy may decline a shard: it has no owner now, or only a hard limit is in its way.
+func mayWait(terms *scheduler.Terms, in *pluginapi.Snapshot, shard uint32) bool {
+	return terms != nil && (in.Owners[shard] == pluginapi.NoOwner || len(terms.Limits) > 0 &&
+		slices.ContainsFunc(in.Candidates, func(n int) bool { return terms.Broken(shard, n) == "" }))
 }
