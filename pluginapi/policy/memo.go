@@ -19,7 +19,8 @@ type memo struct {
 	reservations          []reservation
 	skipped               []skip
 	failures, pausedUntil uint64   // of releases
-	moved                 []uint32 // the shards of the last moves since the placement was settled
+	moved                 []uint32 // the shards of the last moves
+	forgetAt              uint64   // of those
 	quietCalls            uint64   // in a row, up to settledCalls
 	pairsFirst            bool     // the next call keeps most of its steps for pairs
 }
@@ -64,7 +65,7 @@ func (m *memo) encode(s *pluginapi.Snapshot) []byte {
 		return nil
 	}
 	b := appendNumbers(nil, uint64(len(s.Owners)), m.known, m.waitUntil, bit(m.lost), m.failures, m.pausedUntil,
-		bit(m.pairsFirst), m.quietCalls)
+		bit(m.pairsFirst), m.quietCalls, m.forgetAt)
 	for _, shard := range m.moved {
 		b = appendNumbers(b, uint64(shard))
 	}
@@ -79,11 +80,11 @@ func (m *memo) encode(s *pluginapi.Snapshot) []byte {
 }
 
 func readMemo(s *pluginapi.Snapshot) memo {
-	var v [8]uint64
+	var v [9]uint64
 	header, rest, _ := strings.Cut(string(s.Memo), "\n")
 	moved := cutNumbers(header, v[:])
 	m := memo{known: v[1], waitUntil: v[2], lost: v[3] != 0, failures: min(v[4], mostFailures), pausedUntil: v[5]}
-	m.pairsFirst, m.quietCalls = v[6] != 0, min(v[7], settledCalls)
+	m.pairsFirst, m.quietCalls, m.forgetAt = v[6] != 0, min(v[7], settledCalls), v[8]
 	for moved != "" {
 		moved = cutNumbers(moved, v[1:2])
 		m.moved = append(m.moved, uint32(v[1]))

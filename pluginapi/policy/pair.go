@@ -61,8 +61,6 @@ type pairing struct {
 	*search
 	offers     [][]offer // by node
 	engaged    []bool    // by node; each is in one pair at a time
-	moves      []uint8   // by shard, how many of the last moves were its own
-	repeats    int       // how many more of those a pair may move again
 	means      [][maxLoads]float64
 	noise      float64 // the part by which a balanced figure may be off
 	settled    bool    // the next pair has to clear higher thresholds
@@ -85,7 +83,6 @@ func (t *search) findPairs(most int) (moves []pluginapi.Move) {
 			e.engaged[owner], e.engaged[r.to] = true, true
 		}
 	}
-	e.countMoves()
 	e.reopen()
 	unowned, spent := e.unowned(), uint64(0)
 	for len(moves) < most && len(t.memo.reservations)+2 <= mostReservations && t.affordable > 0 && t.steps > 0 {
@@ -113,19 +110,6 @@ func (t *search) findPairs(most int) (moves []pluginapi.Move) {
 		}
 	}
 	return moves
-}
-
-// countMoves reads the last moves from the memo.
-func (e *pairing) countMoves() {
-	shards := 0
-	e.moves = make([]uint8, len(e.at))
-	for _, shard := range e.memo.moved {
-		if int(shard) < len(e.moves) {
-			shards += int(bit(e.moves[shard] == 0))
-			e.moves[shard] = min(e.moves[shard]+1, 2)
-		}
-	}
-	e.repeats = shards/movesPerRepeat - (len(e.memo.moved) - shards)
 }
 
 // reopen lets the nodes give again that had no single move.
@@ -394,7 +378,8 @@ func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
 	}
 	p := pair{x: x, y: y, a: a, b: b, c: c, price: e.priceOf(x, b) + e.priceOf(y, c), gain: gain}
 	repeats := uint64(x.moves + y.moves)
-	if repeats > 0 && mends == 0 && (int(repeats) > e.repeats || max(x.moves, y.moves) > 1) {
+	if repeats > 0 && mends == 0 && (int(repeats) > e.repeats || max(x.moves, y.moves) > 1) &&
+		!e.isUrgent(a, worst, gain) {
 		return
 	}
 	factor := float64(p.price*(1+repeats)) / 2
@@ -414,6 +399,11 @@ func (e *pairing) weigh(x, y *offer, a, b, c int, mends uint32, worst int) {
 	if p.order >= 0 && e.found.gain.less(p.gain) && p.price <= e.affordable {
 		e.found = p
 	}
+}
+
+// isUrgent reports whether a settled placement has a node so far from its goal that a pair may repeat any move.
+func (e *pairing) isUrgent(a, worst int, gain cost) bool {
+	return e.settled && (gain.breach != 0 && worst >= 0 || e.isAbove(a, unevenLevel-1))
 }
 
 // disruptiveOrder returns how two shards change places although neither fits first, or -1 if they must not. Shards that

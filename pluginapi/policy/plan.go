@@ -6,6 +6,9 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
+// movesRemembered is how long a settled placement remembers its moves, in milliseconds.
+const movesRemembered = 1_800_000
+
 // plan makes the second moves that are due, and single moves. If there is no single move, it looks for pairs.
 func (t *search) plan(limits pluginapi.MoveLimits) pluginapi.Plan {
 	most := t.s.MoveLimit(t.p.Homed, limits)
@@ -43,7 +46,22 @@ func (t *search) remember(moves []pluginapi.Move) {
 		m.moved = append(m.moved, move.Shard)
 	}
 	m.moved = m.moved[max(len(m.moved)-mostMoved, 0):]
-	if m.quietCalls == settledCalls {
+	if m.quietCalls < settledCalls {
+		m.forgetAt = t.s.Now + movesRemembered
+	} else if t.s.Now >= m.forgetAt {
 		m.moved = nil
 	}
+}
+
+// countMoves reads the last moves from the memo.
+func (t *search) countMoves() {
+	shards := 0
+	t.moves = make([]uint8, len(t.at))
+	for _, shard := range t.memo.moved {
+		if int(shard) < len(t.moves) {
+			shards += int(bit(t.moves[shard] == 0))
+			t.moves[shard] = min(t.moves[shard]+1, 2)
+		}
+	}
+	t.repeats = shards/movesPerRepeat - (len(t.memo.moved) - shards)
 }

@@ -36,6 +36,9 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 		}
 	}
 	t.listMovable()
+	if len(t.limits) > 0 {
+		t.countMoves()
+	}
 	t.exhausted, t.everBroken = slices.Repeat([]uint32{none}, len(t.first)), slices.Clone(t.broken)
 	t.build(slices.Clone(t.s.Candidates))
 	spare, share := t.base/2, t.base/4/max(len(t.fails), 1)+t.perNode
@@ -274,6 +277,9 @@ func (t *search) choose(from, reserved int, floor int64, best choice) choice {
 			continue
 		}
 		size, now := t.selectShard(*link), cost{breach: t.breach(*link, from)}
+		if t.scarce && t.moves[*link] > 1 && now.breach == 0 && here.priority.load < unevenLevel {
+			continue
+		}
 		tiny := true // it is so small in every load that all such shards together are within the tolerance
 		for r := range t.loads {
 			now.load += float64(t.part[r] * here.level[r])
@@ -351,6 +357,9 @@ func (t *search) compareTargets(best *choice, link *uint32, size, share float64,
 			gain.load = min(gain.load/size, size/share) // the fall in the higher level of the two nodes
 		}
 		gain.load /= float64(price)
+		if t.scarce && gain.breach == 0 {
+			gain.load /= float64(1 + t.moves[*link])
+		}
 		if best.gain.less(gain) {
 			*best = choice{link, n, price, mends, gain}
 		}

@@ -70,6 +70,10 @@ type search struct {
 	exhausted, everBroken []uint32
 	mending               uint32 // if it is not 0, choose tries only to mend these rules
 
+	moves   []uint8 // by shard, how many of the last moves were its own, up to 2; nil without limits
+	repeats int     // how many more of those shards may move again
+	scarce  bool    // some node is short of room
+
 	headroom   []headroom // by entry and limit
 	domains    []uint32   // by entry and spread, that of all its nodes, or 0 if they differ
 	allocating bool
@@ -120,6 +124,7 @@ func (t *state) extraPasses() int {
 func (t *search) build(nodes []int) {
 	others, share := t.s.OtherShards(t.p), t.loads[0].share
 	free := t.scarceRoom()
+	t.scarce = free != nil
 	slices.SortFunc(nodes, func(a, b int) int {
 		switch {
 		case t.fails[a] != t.fails[b]:
