@@ -12,7 +12,6 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 	t.Tolerance = 0 // a shard without an owner may fill a node to its limit
 	t.allocating = true
 	reserved := t.reservedHomes()
-	t.closeUnreported()
 	t.build(slices.Clone(t.s.Candidates))
 	order, need := make([]int, 0, len(shards)), make([]cost, len(shards))
 	for i, shard := range shards {
@@ -30,7 +29,7 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 			if t.hasOwnLimit(shard) {
 				need[i].breach |= overLimit
 			}
-		} else if node != pluginapi.NoTarget {
+		} else if node != pluginapi.NoTarget && t.exceeds(shard, node)&t.hard == 0 { // or the host refuses it
 			t.add(shard, node, 1)
 		}
 	}

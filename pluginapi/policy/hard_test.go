@@ -87,16 +87,7 @@ func TestRequireDoesNotOverfillAHardLimit(t *testing.T) {
 	assert.Empty(t, goalOf(p, s).Violations)
 }
 
-// After an election, nobody knows how full the nodes are.
-func TestAHardLimitWaitsForTheFiguresOfANode(t *testing.T) {
-	m := newModel(hardLimit(5000), 2, append(inTurn(2, 10), none), metricX(times(11, pluginapi.UnknownLoad)))
-	for range firstWait/2000 - 1 {
-		m.step()
-	}
-	assert.Equal(t, none, m.s.Owners[10])
-	m.settle(20)
-	assert.NotEqual(t, none, m.s.Owners[10], "figures that never come must not keep it down")
-
+func TestWithoutFiguresAHardLimitStartsAllShards(t *testing.T) {
 	cold := newModel(hardLimit(5000), 2, slices.Repeat([]uint32{none}, 20), metricX(times(20, pluginapi.UnknownLoad)))
 	cold.step()
 	assert.Equal(t, []int{10, 10}, cold.s.Placement().Counts)
@@ -124,4 +115,50 @@ func TestNoStartExceedsAHardLimit(t *testing.T) {
 			require.LessOrEqual(t, slices.Max(in.fills(m.s.Owners)), 1.06, trial)
 		}
 	}
+}
+
+func TestAReservationStopsNoShard(t *testing.T) {
+	m := newModel(hardLimit(1000), 1, []uint32{0, none, none}, metricX([]uint32{450, 700, 2000}))
+	m.s.Memo = (&memo{reservations: []reservation{{shard: 1, awaits: 2}}}).encode(m.s)
+	require.True(t, m.settle(50))
+	assert.Zero(t, m.moves)
+}
+
+func TestAPinThatDoesNotFitTakesNoRoom(t *testing.T) {
+	m := newModel(hardLimit(1000), 1, []uint32{0, none, none}, metricX([]uint32{500, 600, 300}))
+	m.s.Pinned = []pluginapi.Pin{{Shard: 1}}
+	assert.Equal(t, 0, newSearch(&m.policy, m.s, 1, 2).allocate([]uint32{1, 2}).Nodes[1])
+}
+
+func TestNoRoomIsMadeForAnUnusedShard(t *testing.T) {
+	m := newModel(hardLimit(1000), 2, []uint32{0, 1, none}, metricX([]uint32{400, 400, 800}))
+	m.s.Stoppable = false
+	assert.Empty(t, newSearch(&m.policy, m.s).plan(pluginapi.NoMoveLimits).Moves)
+}
+
+// Each node is full in one of two limits, so every subtree seems to have room.
+func TestAnAllocationWithoutRoomKeepsToItsSteps(t *testing.T) {
+	const nodes = 1024
+	full := func(parity int) Limit {
+		most := func(n *pluginapi.Node) uint64 { return 1 + 99*uint64((number(n)+parity)%2) }
+		return Limit{Of: Shards, Most: most, Hard: true}
+	}
+	s := holding(times(2*nodes, 1), slices.Repeat([]int{1}, nodes)...)
+	var asked []uint32
+	for n := range s.Nodes {
+		s.Nodes[n].Weight, asked = uint64(100+n), append(asked, uint32(nodes+n))
+	}
+	search := newSearch(&Policy{Limit: []Limit{full(0), full(1)}}, s, asked...)
+	steps := search.steps
+	assert.Equal(t, pluginapi.NoTarget, slices.Max(search.allocate(asked).Nodes))
+	assert.Greater(t, search.steps, -steps)
+}
+
+func TestASoftLimitDoesNotHideTheHosts(t *testing.T) {
+	p := Policy{Limit: []Limit{{Of: Shards, Most: Each(1)}}, Require: firstNodes(1)}
+	p.Require[0].Shards = func(s uint32) bool { return s == 1 }
+	m := newModel(p, 2, []uint32{0, 1})
+	m.s.MaxShards = 1
+	require.True(t, m.settle(50))
+	assert.Equal(t, []uint32{1, 0}, m.s.Owners)
 }

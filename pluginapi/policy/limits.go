@@ -28,7 +28,7 @@ func (t *state) readLimits() {
 func (t *state) needsMaxShards() bool {
 	covers := func(l Limit) bool {
 		exceeds := func(n int) bool { return l.Most(&t.s.Nodes[n]) > t.s.MaxShards }
-		return l.Of == Shards && l.Shards == nil && !slices.ContainsFunc(t.s.Candidates, exceeds)
+		return l.Hard && l.Of == Shards && l.Shards == nil && !slices.ContainsFunc(t.s.Candidates, exceeds)
 	}
 	return t.s.MaxShards > 0 && len(t.Limit) < maxLoads && !slices.ContainsFunc(t.Limit, covers)
 }
@@ -71,7 +71,6 @@ func (t *state) readLimit(l Limit) column {
 	if excess <= 0 || l.Hard {
 		c.bit <<= maxLoads
 	}
-	c.hard = l.Hard
 	if l.Hard && !c.guessed { // shares are no reason to leave a shard without an owner
 		t.hard |= c.bit
 	}

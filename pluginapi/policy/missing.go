@@ -29,18 +29,6 @@ func (t *state) awaitFigures() {
 	m.known = t.known
 }
 
-// closeUnreported keeps an allocation off the nodes whose use of a hard limit is unknown, as after an election.
-func (t *state) closeUnreported() {
-	for r := range t.limits {
-		c := &t.limits[r]
-		for n := 0; c.hard && n < len(t.fails); n++ {
-			if t.unknown[n] && c.unreported[n] {
-				t.fails[n] |= closed
-			}
-		}
-	}
-}
-
 // limitToShares replaces a limit without figures by one on the number of shards. It divides those in use among the
 // permitted nodes, in proportion to their limits. The remainder goes where one more shard exceeds the share least.
 func (t *state) limitToShares(c *column) {

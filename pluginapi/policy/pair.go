@@ -161,9 +161,11 @@ func (e *pairing) isSkipped(shard uint32) bool {
 	return slices.ContainsFunc(e.memo.skipped, func(k skip) bool { return k.shard == shard })
 }
 
-// unowned returns some shards that wait for an owner because no permitted node has room.
+// unowned returns some shards that wait for an owner because no permitted node has room. If shards are not stoppable,
+// one without an owner may just be unused.
 func (e *pairing) unowned() (offers []offer) {
-	if e.special == nil && e.hard == 0 || e.p.Homed >= len(e.at) || len(e.memo.reservations) >= mostReservations/2 {
+	if !e.s.Stoppable || e.special == nil && e.hard == 0 || e.p.Homed >= len(e.at) ||
+		len(e.memo.reservations) >= mostReservations/2 {
 		return nil
 	}
 	shard := uint32(e.s.Seed % uint64(len(e.at)))

@@ -50,14 +50,14 @@ func (t *state) explainWait(rules uint32) string {
 func (t *state) explainNoRoom() string {
 	var labels []string
 	for r := range t.limits {
-		if t.limits[r].hard {
+		if t.limits[r].bit&t.hard != 0 {
 			labels = append(labels, t.limits[r].label)
 		}
 	}
 	if labels == nil || len(t.s.Candidates) == 0 {
 		return ""
 	}
-	return "no permitted node is known to have room under " + strings.Join(labels, " and ")
+	return "no permitted node has room under " + strings.Join(labels, " and ")
 }
 
 // explainWaits gives a reason to each shard that Require or a hard limit leaves without an owner. order has indexes of

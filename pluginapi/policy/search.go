@@ -99,7 +99,7 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 func (t *search) stopExcess(n int, moves []pluginapi.Move, most int) []pluginapi.Move {
 	for r := 0; t.s.Stoppable && !t.unknown[n] && r < len(t.limits); r++ {
 		c := &t.limits[r]
-		if c.bit&t.hard == 0 || c.ofHost || c.fill(n) <= 1+t.margin(c.measured) || t.isStopping(n) {
+		if c.bit&t.hard == 0 || c.ofHost || c.fill(n) <= 1+t.margin(c.measured) || t.isOverstated(n) {
 			continue
 		}
 		for len(moves) < most && c.used[n] > c.most[n] && t.steps > 0 {
@@ -116,12 +116,14 @@ func (t *search) stopExcess(n int, moves []pluginapi.Move, most int) []pluginapi
 	return moves
 }
 
-// isStopping reports whether a shard is leaving a node for no other. It counts there until it has stopped.
-func (t *search) isStopping(n int) bool {
+// isOverstated reports whether a node counts a shard that is stopping, or one that only has a reservation there.
+func (t *search) isOverstated(n int) bool {
 	t.steps -= len(t.s.Busy) / sizesPerStep
-	return slices.ContainsFunc(t.s.Busy, func(b pluginapi.Busy) bool {
-		return b.Target == pluginapi.NoTarget && t.at[b.Shard] == uint32(n)
-	})
+	reserved := t.s.Busy[:len(t.s.Busy)-len(t.actual.Busy)]
+	return slices.ContainsFunc(reserved, func(b pluginapi.Busy) bool { return b.Target == n }) ||
+		slices.ContainsFunc(t.s.Busy, func(b pluginapi.Busy) bool {
+			return b.Target == pluginapi.NoTarget && t.at[b.Shard] == uint32(n)
+		})
 }
 
 // smallestRelief returns the link to the smallest shard without which a node is within a limit, or else to its largest.

@@ -44,7 +44,7 @@ func (c counters) number(key uint64, last *uint32) uint32 {
 // spread counts the shards of each group in each domain. Groups and domains are numbered from 1.
 type spread struct {
 	bit          uint32   // in a breach
-	domain       []uint32 // by node; 0 unless it is a candidate
+	domain       []uint32 // by node
 	group        []uint32 // by shard; 0 unless it counts
 	most         []uint32 // by group, its even part for a domain, rounded up
 	counts       counters // by group and domain
@@ -69,7 +69,7 @@ func (d *spread) isFull(shard, at, domain uint32) bool {
 
 // add counts a shard on a node, or with a sign of -1 takes it away.
 func (d *spread) add(shard uint32, n int, sign int64) {
-	if d.group[shard] != 0 && d.domain[n] != 0 {
+	if d.group[shard] != 0 {
 		d.counts.add(cell(d.group[shard], d.domain[n]), sign)
 	}
 }
@@ -85,8 +85,8 @@ func (t *state) isSpread(shard uint32) bool {
 
 func (t *state) readSpread(term Spread, bit uint32) spread {
 	d := spread{bit: bit, domain: make([]uint32, len(t.fails)), group: make([]uint32, len(t.at))}
-	names, domains := newCounters(len(t.s.Candidates)), uint32(0)
-	for _, n := range t.s.Candidates {
+	names, domains := newCounters(len(t.fails)), uint32(0)
+	for n := range t.fails { // the host hides a full worker from an allocation, but its shards count
 		hash := term.domain(&t.s.Nodes[n])
 		d.domain[n] = names.number((hash^hash>>32)&(1<<39-1), &domains)
 	}
@@ -194,7 +194,7 @@ func (d *spread) countShards(at []uint32) {
 	groups, domain, counts, most, uneven := d.group, d.domain, d.counts, d.most, make([]bool, len(d.most))
 	for shard, n := range at[:len(groups)] {
 		group := groups[shard]
-		if group == 0 || uint(n) >= uint(len(domain)) || domain[n] == 0 {
+		if group == 0 || uint(n) >= uint(len(domain)) {
 			continue
 		}
 		key := cell(group, domain[n])

@@ -138,3 +138,9 @@ func TestLimitsOfSpreads(t *testing.T) {
 	assert.Error(t, (&Policy{Spread: p.Spread, Prefer: slices.Repeat(firstNodes(1), 11)}).validate())
 	assert.Error(t, (&Policy{Spread: []Spread{{Name: string(make([]byte, 65))}}}).validate())
 }
+
+func TestShardsOnAFullWorkerCountInItsZone(t *testing.T) {
+	m := inZones(Policy{Spread: []Spread{{By: Zone}}, Prefer: firstNodes(3)}, 2, 4, []uint32{0, none})
+	m.s.Candidates = []int{2, 3}
+	assert.Equal(t, []int{3}, newSearch(&m.policy, m.s, 1).allocate([]uint32{1}).Nodes)
+}

@@ -43,7 +43,6 @@ type column struct {
 	measured    bool    // so it is noisy
 	guessed     bool    // no figure is known
 	used        []int64 // by node
-	unreported  []bool  // by node, whether it has shards but no figure for any of them
 
 	// For a balanced load.
 	share      []float64 // by node; 0 unless it is a candidate
@@ -57,7 +56,6 @@ type column struct {
 	leaving  []int64           // by node, what it still holds although used counts it at the target of a move
 	meanFill float64           // of the permitted nodes together
 	label    string            // for reasons
-	hard     bool              // as stated; see state.hard
 	ofHost   bool              // it is Snapshot.MaxShards
 	only     func(uint32) bool // the shards that count; nil for all
 	bit      uint32            // in a breach
@@ -233,13 +231,11 @@ func (t *state) readColumn(of string, only func(uint32) bool, guess bool) column
 		c.mean, c.guessed = 1, true // unknown is not 0
 	}
 	c.total += c.mean * (int64(len(t.at)) - known)
-	c.unreported = make([]bool, nodes)
 	for n := range nodes {
 		t.unknown[n] = t.unknown[n] || missing[n] > 0
 		if values == nil {
 			missing[n] = int64(t.p.Counts[n])
 		}
-		c.unreported[n] = of != Shards && (guess || used[n] == 0 && missing[n] > 0) && t.p.Counts[n] > 0
 		used[n] += c.mean * missing[n]
 	}
 	return c

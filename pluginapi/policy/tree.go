@@ -23,6 +23,9 @@ const plainStep = 7
 // shardsPerStep is how many shards of an extra pass take a step from the call.
 const shardsPerStep = 16
 
+// overdraft is how many further steps a shard gets to find any node. Under a hard limit, there may be none.
+const overdraft = 32
+
 // tieBreak scales the balanced loads where a limit is broken, so that they decide only between equally full nodes.
 const tieBreak = 1e-6
 
@@ -96,6 +99,8 @@ type search struct {
 	below  float64 // the fill that a target must stay below in that limit
 	best   int
 	least  cost
+
+	giveUpAt int // the steps below which find stops looking for any node
 }
 
 func newSearch(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *search {
@@ -362,7 +367,7 @@ func (t *search) cost(i int) cost {
 // find returns the node that costs least, if that is less than a bound. Once the steps are used up and it has such a
 // node, it tries only one node of each remaining subtree. Bounds can mislead every search alike, but that node is real.
 func (t *search) find(bound cost) int {
-	t.best, t.least = pluginapi.NoTarget, bound
+	t.best, t.least, t.giveUpAt = pluginapi.NoTarget, bound, min(t.steps, 0)-overdraft
 	t.descend(1, t.cost(1))
 	return t.best
 }
@@ -375,7 +380,7 @@ func (t *search) descend(i int, c cost) {
 		t.best, t.least = t.tree[i].node, c
 		return
 	}
-	if t.steps < 0 && t.best != pluginapi.NoTarget {
+	if t.steps < 0 && (t.best != pluginapi.NoTarget || t.hard != 0 && t.steps < t.giveUpAt) {
 		i = t.leaf[t.tree[i].node]
 		t.descend(i, t.cost(i))
 		return

@@ -205,7 +205,8 @@ function write(
   matches: ((node: Node) => bool) | null, figure: ((node: Node) => u64) | null, hard: bool = false,
   spread: Spread | null = null,
 ): void {
-  const s = snapshot!, w = output!, figures = new Uint64Array(s.nodes.length), allNodes = kind == "require" || hard;
+  const s = snapshot!, w = output!, figures = new Uint64Array(s.nodes.length);
+  const allNodes = kind == "require" || kind == "spread" || hard;
   for (let k = 0, count = allNodes ? s.nodes.length : s.candidates.length; k < count; k++) {
     const n = allNodes ? k : <i32>s.candidates[k], node = s.nodes[n];
     figures[n] = matches ? u64(matches(node)) : figure ? figure(node) : max<u64>(node.weight, 1);

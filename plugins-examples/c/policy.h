@@ -193,7 +193,7 @@ static dp_term *dp_list(const drover_policy *p, dp_term *t) {
 	for (const drover_limit *l = p->limit; l < p->limit + DROVER_MAX_LOADS; l++)
 		if (l->of) *t++ = (dp_term){"limit", l->name, l->of, 0, 0, l->most, l->shards, l->hard, l->hard, 0};
 	for (const drover_spread *d = p->spread; d < p->spread + DROVER_MAX_LOADS; d++)
-		if (dp_is_set(d)) *t++ = (dp_term){"spread", d->name, "", 0, 0, 0, d->shards, 0, 0, d};
+		if (dp_is_set(d)) *t++ = (dp_term){"spread", d->name, "", 0, 0, 0, d->shards, 1, 0, d};
 	for (const drover_rule *r = p->prefer; r < p->prefer + DROVER_MAX_RULES; r++)
 		if (r->nodes) *t++ = (dp_term){"prefer", r->name, "", 0, r->nodes, 0, r->shards, 0, 0, 0};
 	for (const drover_balance *b = p->balance; b < p->balance + DROVER_MAX_LOADS; b++)

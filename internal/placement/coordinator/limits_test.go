@@ -217,3 +217,17 @@ func TestSecondMoveOfAnExchangeFollowsSoon(t *testing.T) {
 	assert.Less(t, r.until(func() bool { return len(r.shardsOn("w2")) == 4 }), 3*time.Second)
 	assert.True(t, slices.ContainsFunc(hot, func(shard uint32) bool { return r.owner(int(shard)) == "w2" }))
 }
+
+func TestOneSpikeDoesNotKeepAShardDownForGood(t *testing.T) {
+	r := newLimitedRig(t, "five", nil)
+	spiked := r.shardsOn("w1")[0]
+	r.named["w1"].load = func(shard uint32) float64 { return map[bool]float64{false: 10, true: 900}[shard == spiked] }
+	for end := r.at.Add(2 * time.Minute); r.at < end && r.owner(int(spiked)) != ""; {
+		r.tick()
+	}
+	r.named["w1"].load = r.named["w2"].load
+	r.run(9 * time.Minute)
+	assert.Equal(t, 11, r.running())
+	r.run(2 * time.Minute)
+	assert.Equal(t, 12, r.running())
+}

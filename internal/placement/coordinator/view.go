@@ -22,6 +22,7 @@ type view struct {
 
 func (v *view) SplitDelay(i uint32) sharding.Instant { return v.m.drainAt(v.r, v.t, i) }
 func (v *view) Age(i uint32) (time.Duration, uint8)  { return v.m.loads.Age(v.t, i) }
+func (v *view) ForgetMetrics(i uint32)               { v.m.loads.ForgetMetrics(v.t, i) }
 
 func (v *view) Leading() *scheduler.Scheduler {
 	if leading := v.t.LeadingType(); leading != nil {

@@ -106,6 +106,13 @@ func (lt *Table) restoreMetrics(now sharding.Instant, metrics []protocol.Metric)
 	}
 }
 
+// ForgetMetrics makes the metrics of a shard unknown.
+func (lt *Table) ForgetMetrics(t *metadata.Type, shard uint32) {
+	for _, c := range lt.of(t).metrics {
+		c.values[shard] = pluginapi.UnknownLoad
+	}
+}
+
 // MetricsOf returns the metrics of a type, with the known values of some shards.
 func (lt *Table) MetricsOf(t *metadata.Type, shards ...uint32) (metrics []protocol.Metric) {
 	for _, c := range lt.columnsOf(t) {

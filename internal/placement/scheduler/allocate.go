@@ -47,6 +47,7 @@ type assigner interface {
 }
 
 type pendingAllocation struct {
+	forgetAt  sharding.Instant // see retryOversized
 	cause     protocol.Cause
 	notBefore sharding.Instant
 	backoff   sharding.Instant // the least notBefore

@@ -232,6 +232,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 					exchanged++
 				}
 				p.declined, p.eager = true, s.awaitsPartner(c, i) || s.rules.hasLimits()
+				s.retryOversized(i, &p)
 				s.allocator.pending[i] = p
 			}
 		}

@@ -23,6 +23,8 @@ const (
 	// firstFigures is how long a new leader waits for the figures of a node's shards. The few that it has
 	// from its predecessor would give a misleading mean.
 	firstFigures = 5 * time.Second
+	// oversizedWait is how long a shard waits whose figure exceeds the limit of every node.
+	oversizedWait = 10 * time.Minute
 )
 
 // usage is what the nodes hold of the hard limits.
@@ -126,6 +128,19 @@ func (r *Rules) waitsForRoom(i uint32, members []sharding.Member) string {
 		}
 	}
 	return limit
+}
+
+// retryOversized forgets the metrics of a waiting shard that would not even fit an empty node. Only an owner can
+// correct them, so one spike would otherwise keep it down for good.
+func (s *Scheduler) retryOversized(i uint32, p *pendingAllocation) {
+	switch now := s.view.Now(); {
+	case !s.rules.hasLimits() || !s.rules.limits().IsOversized(i):
+		p.forgetAt = 0
+	case p.forgetAt == 0:
+		p.forgetAt = now.Add(oversizedWait)
+	case now >= p.forgetAt:
+		s.view.ForgetMetrics(i)
+	}
 }
 
 // withinLimits returns the admitted moves that also fit together.

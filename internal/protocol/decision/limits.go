@@ -115,6 +115,13 @@ func (ls *Limits) Exceeded(shard uint32, node int) string {
 	return ""
 }
 
+// IsOversized reports whether a shard alone exceeds some limit on every node.
+func (ls *Limits) IsOversized(shard uint32) bool {
+	return slices.ContainsFunc(ls.list, func(l limit) bool {
+		return !slices.ContainsFunc(l.most, func(most uint64) bool { return l.of(shard) <= most })
+	})
+}
+
 // LacksFigures reports whether a hard limit has no figure at all, or none for a shard that a node owns.
 func (ls *Limits) LacksFigures(node int) bool {
 	return ls.unmeasured || node != pluginapi.NoTarget &&

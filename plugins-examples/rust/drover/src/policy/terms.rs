@@ -52,7 +52,7 @@ fn write(p: &Policy, s: &Snapshot) -> Writer {
         w.number("percent", t.percent);
         w.text("nodes");
         w.head(TAG, U64S);
-        w.bytes(figures(s, t.kind == "require" || t.hard, &t.figure));
+        w.bytes(figures(s, t.kind == "require" || t.kind == "spread" || t.hard, &t.figure));
         if let Some(only) = &t.shards {
             w.text("shards");
             w.bytes(selection(s, only));
