@@ -43,7 +43,8 @@ func (oneFreePlace) Policy(c *policy.Config) policy.Policy {
 // namedPolicies are strategies that modules runs with a memo.
 var namedPolicies = map[[32]byte]pluginapi.Strategy{
 	specOf("five").Digest: policy.Strategy[roomForFive]{}, specOf("five too").Digest: policy.Strategy[roomForFive]{},
-	specOf("cost").Digest: policy.Strategy[evenCost]{}, specOf("free").Digest: policy.Strategy[oneFreePlace]{},
+	specOf("cost").Digest:           policy.Strategy[evenCost]{},
+	specOf("one free place").Digest: policy.Strategy[oneFreePlace]{},
 }
 
 // newLimitedRig has 4 shards on each of the workers w1, w2 and w3. Each costs 10.
@@ -211,7 +212,7 @@ func TestReleasedShardIsAskedForWhenItsPartnerStops(t *testing.T) {
 }
 
 func TestSecondMoveOfAnExchangeFollowsSoon(t *testing.T) {
-	r := newLimitedRig(t, "free", nil)
+	r := newLimitedRig(t, "one free place", nil)
 	hot := r.heat(3)
 	r.until(func() bool { return len(r.shardsOn("w2")) == 3 })
 	assert.Less(t, r.until(func() bool { return len(r.shardsOn("w2")) == 4 }), 3*time.Second)
@@ -221,7 +222,7 @@ func TestSecondMoveOfAnExchangeFollowsSoon(t *testing.T) {
 func TestOneSpikeDoesNotKeepAShardDownForGood(t *testing.T) {
 	r := newLimitedRig(t, "five", nil)
 	spiked := r.shardsOn("w1")[0]
-	r.named["w1"].load = func(shard uint32) float64 { return map[bool]float64{false: 10, true: 900}[shard == spiked] }
+	r.named["w1"].load = func(shard uint32) float64 { return map[bool]float64{false: 10, true: 1e5}[shard == spiked] }
 	for end := r.at.Add(2 * time.Minute); r.at < end && r.owner(int(spiked)) != ""; {
 		r.tick()
 	}
