@@ -43,14 +43,15 @@ var workerKeys = []key{
 		doc: "How long a shard may take to start or to stop, before it is taken from its worker. Range: 1s to 24h."},
 	{name: "worker.expect", field: func(c *Config, i int) any { return &c.Types[i].Worker.Expect },
 		example: "0", max: maxWorkers,
-		doc: "While no shard has an owner, wait up to a minute for this many workers. Range: 0 to 4096."},
+		doc: "While no shard has an owner, wait for this many workers, until none has arrived for a minute. " +
+			"Range: 0 to 4096."},
 	{name: "worker.max_shards", field: func(c *Config, i int) any { return &c.Types[i].Worker.MaxShards },
 		example: "20_000", min: 1, max: maxWorkerShards,
 		doc: "A worker with this many shards gets no more, even if some then have no owner. Range: 1 to 20000."},
 	{name: "worker.start_rate", field: func(c *Config, i int) any { return &c.Types[i].Worker.StartRate },
 		example: `""`,
-		doc: "The most shards that get a new owner, on all workers together, such as \"5/s\", \"10/m\" or " +
-			"\"1/h\". Empty means no limit."},
+		doc: "The most shards that start, on all workers together, such as \"5/s\", \"10/m\" or \"1/h\". " +
+			"Empty means no limit."},
 	{name: "worker.keep_for", field: func(c *Config, i int) any { return &c.Types[i].Worker.KeepFor },
 		example: `"0s"`, max: int64(time.Hour),
 		doc: "How long the shards of a worker that has left wait for a new process of the same name. They have no " +

@@ -44,6 +44,8 @@ type WorkerChanges struct {
 	Failed   []ShardEpoch `cbor:"8,keyasint,omitempty"`  // their owners have given them up
 	TimedOut []ShardEpoch `cbor:"9,keyasint,omitempty"`  // are to be fenced
 	Lapsed   []ShardEpoch `cbor:"10,keyasint,omitempty"` // fenced, and no lease covers them
+
+	Quarantined []ShardEpoch `cbor:"11,keyasint,omitempty" since:"14"` // they have killed some of the Expired
 }
 
 // JoinedWorker is the registration of a worker. Info.HTTP is its address, for whatever protocol it serves.

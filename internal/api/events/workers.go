@@ -147,6 +147,11 @@ func (n *Narrator) countChanges(c *protocol.WorkerChanges) {
 	for _, failed := range c.Failed {
 		n.summaryOf(ShardsFailed, c.Type, "").countShard(Step{Shard: failed.Shard})
 	}
+	for _, deadly := range c.Quarantined {
+		s := n.summaryOf(ShardsFailed, c.Type, protocol.CauseLapsed)
+		s.countShard(Step{Shard: deadly.Shard, Reason: metadata.ReasonQuarantined})
+		s.Why = "A shard is in quarantine, because the workers that run it keep dying. "
+	}
 	for _, late := range c.TimedOut {
 		n.summaryOf(ShardsFenced, c.Type, "").countShard(Step{Shard: late.Shard})
 	}

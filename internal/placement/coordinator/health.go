@@ -56,7 +56,7 @@ func (m *Machine) yieldLeadership() {
 		}
 		return sharding.Incarnation{}
 	}
-	y := m.health.Yields(func(who sharding.Member) bool { return !server(who).IsZero() })
+	y := m.health.Yields(func(who sharding.Member) bool { return !server(who).IsZero() }, m.roundsAreLate())
 	if y == nil {
 		return
 	}

@@ -108,6 +108,9 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 			if r := m.checkRequire(m.state.Type(q.Type), uint32(q.Shard), n); r.Code != "" {
 				return nil, r
 			}
+			if r := checkCapacity(m.state.Type(q.Type), uint32(q.Shard), n); r.Code != "" {
+				return nil, r
+			}
 		}
 		return &protocol.Entry{
 			Kind:     protocol.KindPinShard,
@@ -217,8 +220,7 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)
 	case owner != to && t.Capacity(n) <= 0:
-		return nil, refuse(CodeConflict, "worker %s has as many shards as worker.max_shards allows: choose another, "+
-			"or move one of its shards away first", q.To)
+		return nil, checkCapacity(t, i, n)
 	case owner != to && m.run(t).scheduler.Refuses(i, to) != "":
 		return nil, refuse(CodeConflict, "node %s is unhealthy (%s): choose another node, or repair this one first",
 			q.To, scheduler.Messages(m.state.ConditionsAt(n)))

@@ -20,6 +20,8 @@ const (
 	roundBurst = 4
 	// roundTimeout is how long calls may wait for their round to begin.
 	roundTimeout = 3 * time.Second
+	// A round is late after this fraction of a lease. A call may wait for two, and its worker waits an eighth.
+	lateRound = 20
 )
 
 // WorkersCalled is a batch of valid calls for one type, which a node relays. WorkersAnswered ends it.
@@ -43,7 +45,9 @@ type rounds struct {
 	waiting []*workerBatch // for the next round, oldest first
 	open    bool           // the entry of a round is on its way
 	next    sharding.Instant
-	turn    int // the type whose changes come first
+	beganAt sharding.Instant // of the last round
+	lateAt  sharding.Instant // when a round was last found to endanger leases
+	turn    int              // the type whose changes come first
 }
 
 // workerFleet has the workers of one type.
@@ -132,6 +136,11 @@ func (m *Machine) answerWorkers(b *workerBatch, r Result) {
 	m.do(WorkersAnswered{Answer: Answer{ID: b.ID}, Replies: b.replies})
 }
 
+// roundsAreLate reports whether the log commits so slowly that workers may lose their leases.
+func (m *Machine) roundsAreLate() bool {
+	return m.rounds.lateAt != 0 && m.at.Sub(m.rounds.lateAt) < roundTimeout
+}
+
 // endRounds refuses the calls that wait at the end of a term.
 func (m *Machine) endRounds() {
 	for _, b := range m.rounds.waiting {
@@ -154,6 +163,9 @@ func (m *Machine) driveWorkers() {
 	for _, t := range m.state.AllTypes() {
 		if f := m.fleetOf(t); f != nil {
 			m.watchWorkers(t, f)
+			if x.open && len(t.Slots()) > 0 && m.at.Sub(x.beganAt).Milliseconds() > t.WorkerSettings().Lease/lateRound {
+				x.lateAt = m.at
+			}
 			if f.HasChanges() {
 				changed = append(changed, f)
 			}
@@ -189,7 +201,7 @@ func (m *Machine) watchWorkers(t *metadata.Type, f *workerFleet) {
 
 func (m *Machine) beginRound(changed []*workerFleet) {
 	x, body, budget := &m.rounds, &protocol.UpdateWorkers{}, fleet.ChangesPerRound
-	x.turn++
+	x.turn, x.beganAt = x.turn+1, m.at
 	for k := 0; k < len(changed) && budget > 0; k++ {
 		var c protocol.WorkerChanges
 		c, budget = changed[(x.turn+k)%len(changed)].Changes(m.at, budget)
@@ -253,6 +265,15 @@ func (m *Machine) reconcileWorker(r *run, t *metadata.Type, i uint32) {
 	}
 }
 
+// checkCapacity refuses to give a full worker another shard.
+func checkCapacity(t *metadata.Type, i, slot uint32) Result {
+	if t.Capacity(slot) > 0 || t.Owner(i) == slot || t.Target(i) == slot {
+		return Result{}
+	}
+	return refuse(CodeConflict, "worker %s has as many shards as worker.max_shards allows: choose another, or move "+
+		"one of its shards away first", t.Cluster().MemberAt(slot).Node)
+}
+
 // The kinds of Note about workers. Count is the number of workers or shards.
 const (
 	NoteWorkersJoined    = "workers_joined"
@@ -281,6 +302,11 @@ func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
 	}
 	if n := len(c.Expired); n > 0 {
 		tell(NoteWorkersExpired, Warn, n, "worker", "not renewed the lease", c.Expired[0].Node)
+	}
+	for _, i := range m.fleetOf(t).TakeQuarantined() {
+		_, reason := m.fleetOf(t).Failure(i)
+		m.note(Note{Kind: NoteShardsFailed, Level: Warn, Type: t.Name(), Shard: sharding.ShardID(i), Count: 1,
+			Text: fmt.Sprintf("shard %d of %s is in quarantine: %s; see their logs", i, t.Name(), reason)})
 	}
 	healthy := func(h protocol.SetHealth) bool { return len(h.Conditions) == 0 }
 	if sick := slices.DeleteFunc(slices.Clone(c.Health), healthy); len(sick) > 0 {

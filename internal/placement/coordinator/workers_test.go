@@ -350,6 +350,8 @@ func TestUnhealthyWorkersLoseTheirShardsUnlessAllAre(t *testing.T) {
 	assert.Equal(t, "Prometheus [2J is down", status[0].Unhealthy)
 
 	ws[0].call.Unhealthy, ws[0].nextAt = "", 0
+	r.run(29 * time.Second)
+	assert.Equal(t, 2, ws[0].shards(), "the others may be about to recover too")
 	assert.Less(t, r.until(func() bool { return ws[0].shards() == 40 }), 3*time.Second)
 }
 

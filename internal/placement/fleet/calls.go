@@ -38,7 +38,7 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 		seen, s.ahead, f.changed = 0, s.adopted, f.changed || s.adopted
 	}
 	f.changed = f.changed || s.overdue
-	s.calledAt, s.overdue = now, false
+	s.calledAt, s.overdue, s.lapsed = now, false, now.Sub(s.calledAt) > s.lease
 	if s.ahead {
 		return &workerapi.Reply{State: workerapi.Joining, Detail: aheadDetail}
 	}
@@ -140,6 +140,7 @@ func (f *Fleet) Reply(now, arrived sharding.Instant, who sharding.Member, c *wor
 	} else if t.Node(n).Forbidden {
 		r.Detail = "this worker gets no shards, because its name, zone and tags do not match the type's rule require"
 	}
+	s.told = r.Revision
 	f.leases.Granted(who, now, r.Revision, arrived.Add(f.counted(s.lease)))
 	for _, i := range t.ShardsOf(n) {
 		g := workerapi.Grant{uint64(i), uint64(t.Epoch(i))}
@@ -155,6 +156,7 @@ func (f *Fleet) Reply(now, arrived sharding.Instant, who sharding.Member, c *wor
 	if f.paused(now) {
 		s.withholdStarts(c, &r)
 	}
+	f.paceRestarts(now, c, &r)
 	return r
 }
 
@@ -165,7 +167,7 @@ func (f *Fleet) stateOf(n uint32, s *session) workerapi.State {
 		return workerapi.Replaced
 	case s.leaving || node.Drains && f.t.Resizing() == 0:
 		return workerapi.Draining
-	case !s.claimed:
+	case !s.claimed && !s.adopted:
 		return workerapi.Joining
 	}
 	return workerapi.Up

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"math"
 	"time"
 
 	"github.com/droverhq/drover/internal/placement/lease"
@@ -19,13 +20,16 @@ const (
 	suspicionLeases = 3
 )
 
-// Mutations switches safety rules off. Only simulations set it, to show that each rule is needed.
+// Mutations switches rules off. Only simulations set it, to show that each rule is needed.
 type Mutations struct {
 	Barrier bool // rule 2: reply without an entry
 	Margin  bool // rule 3: count one lease, and not 1.1
 	Covered bool // rule 3: release a fenced shard at once
 	Adopt   bool // rule 4: assume that the leases of an earlier leader end with its term
 	Seen    bool // rule 5: ignore what the worker has seen
+
+	Deaths bool // an expiry counts against no shard
+	Shared bool // the health of each worker counts at once, and alone
 
 	// Calls is for package model, which cannot call for a worker because it lacks its ID. Each registered worker is
 	// established, never expires, and starts its shards at once.
@@ -48,6 +52,8 @@ type Fleet struct {
 	suspectUntil sharding.Instant // see NewWorkersFail
 	suspect      bool             // as of the last review
 	changed      bool             // see TakeChanged
+	shared       sharedFault
+	emptyAt      sharding.Instant // the tokens for starts that have accrued until then are spent
 
 	pausedUntil sharding.Instant // no shard starts before; see restore.go
 	sawAhead    bool             // a worker has caused a pause in this term
@@ -57,12 +63,16 @@ type Fleet struct {
 type session struct {
 	member sharding.Member
 	lease  time.Duration
+	index  uint64 // of the entry that registered it
+	told   uint64 // the latest revision that a reply to it may have had
 
 	since    sharding.Instant // it has been registered; a lease before the term, if it is adopted
 	calledAt sharding.Instant // or when the session began
 	adopted  bool             // it was registered when the term began
 	claimed  bool             // it has shown that it gets replies, and so has its name
 	overdue  bool             // as of the last review
+	lapsed   bool             // its latest call came over a lease after the one before
+	counted  bool             // its expiry has been counted against its shards
 	// ahead: it has seen a later state than the log has, so the nodes have been restored from copies. Its shards may
 	// have had other owners since. It gets no lease until it has expired, and then joins again for new epochs.
 	ahead bool
@@ -77,6 +87,7 @@ type session struct {
 	loadAt       sharding.Instant // when its load was last entered
 	runningSince sharding.Instant // since when it has run shards, as of that load
 	warning      string           // about that load
+	part         int              // of the retry of the shard that has failed last
 	health       health
 }
 
@@ -84,19 +95,22 @@ type session struct {
 func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutations) *Fleet {
 	f := &Fleet{
 		t: t, loads: loads, leases: lease.NewLedger(0, lease.Mutations{}), off: off, sessions: map[uint32]*session{},
-		shards: newShards(t.NumShards()), pending: newPending(), changed: true,
+		shards: newShards(t.NumShards()), pending: newPending(), changed: true, emptyAt: math.MinInt64,
 	}
 	for _, n := range t.Slots() {
 		s := f.addSession(n, now)
 		s.adopted, s.since = true, min(s.since, now.Add(1-s.lease))
 		s.replaced = t.Node(n).Ends // unless it is leaving, as its next call then says
 		s.health.adopt(t.Cluster().ConditionsAt(n), now)
+		s.told, s.health.worked = t.Cluster().Index(), len(t.UnorderedShardsOf(n)) > 0
 		if off.Adopt {
 			f.leases.Forget(s.member)
 		} else {
 			f.leases.Granted(s.member, now, 0, now.Add(f.counted(s.lease)))
 		}
 	}
+	f.adoptQuarantines(now)
+	f.reviewSharedFault(now)
 	if f.followsRestore() {
 		f.Restored(now)
 	}
@@ -107,6 +121,7 @@ func (f *Fleet) addSession(slot uint32, now sharding.Instant) *session {
 	state := f.t.Cluster()
 	s := &session{
 		member: state.MemberAt(slot), lease: state.Registration(slot).WorkerLease(), since: now, calledAt: now,
+		index: state.Registration(slot).Index(),
 	}
 	if f.off.Calls {
 		s.claimed, s.since = true, now.Add(-s.lease)
@@ -153,10 +168,14 @@ func (f *Fleet) Review(now sharding.Instant) {
 				silent = append(silent, s)
 			}
 		}
+		if f.shared.active {
+			s.health.pardon(now)
+		}
 		if f.expired(s, now) || s.health.pending(now, s.lease) {
 			f.pending.workers[n] = struct{}{}
 		}
 	}
+	f.reviewSharedFault(now)
 	// The fault is then more likely between the workers and the nodes, and the first to return would get every shard.
 	// A later expiry is always safe.
 	f.outage = len(silent) >= 3 && 3*len(silent) > 2*established
@@ -221,6 +240,9 @@ func (f *Fleet) Applied(now sharding.Instant, c *protocol.WorkerChanges) {
 		if n, reg := f.t.Worker(w.Member); reg != nil && f.sessions[n] == nil {
 			f.addSession(n, now)
 		}
+	}
+	if len(c.Health) > 0 {
+		f.reviewSharedFault(now)
 	}
 	f.changed = f.changed || c.Resize || len(c.Joined)+len(c.Ending)+len(c.Health)+len(c.Gone)+len(c.Expired) > 0
 }

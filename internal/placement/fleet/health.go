@@ -12,11 +12,12 @@ import (
 
 // A worker is unhealthy while it says so, or for a penalty after it has failed to run too many shards. It would
 // otherwise stay the emptiest, and attract them. It is healthy again no sooner than a lease after it became unhealthy,
-// so that a check that flaps moves shards at a bounded rate.
+// so that a check that flaps moves shards at a bounded rate. shared.go has the exceptions for a fault that many share.
 
 const (
 	// minFailures is how many failures make a worker unhealthy. It takes as many as the worker runs shards, if that is
-	// more, because a few shards may be at fault themselves.
+	// more, because a few shards may be at fault themselves. Shards that fail to start together may have
+	// shared one callback, so it also takes minFailures separate incidents.
 	minFailures = 3
 	// failureWindow is the longest pause between failures that count together.
 	failureWindow = time.Minute
@@ -26,9 +27,15 @@ const (
 )
 
 type health struct {
-	reported string // by its last call
+	reported string           // by its last call
+	worked   bool             // it has run a shard
+	workedAt sharding.Instant // when it first did, or 0 if that was before the term
 
-	failures     int
+	startedAt  sharding.Instant // when a shard last started
+	troubledAt sharding.Instant // when one last failed, whichever was at fault
+
+	failures     int // that count against the worker
+	incidents    int // those, with the starts that have failed together as one
 	failedAt     sharding.Instant
 	penalty      time.Duration
 	penaltyUntil sharding.Instant
@@ -42,12 +49,15 @@ func (h *health) adopt(conditions protocol.Conditions, now sharding.Instant) {
 	h.unhealthy, h.changedAt = len(conditions) > 0, now
 }
 
-func (h *health) noteFailure(now sharding.Instant, reason string, running int) {
+func (h *health) noteFailure(now sharding.Instant, reason string, running int, ofStart bool) {
 	if now.Sub(h.failedAt) > failureWindow {
-		h.failures = 0
+		h.failures, h.incidents = 0, 0
+	}
+	if !ofStart || now != h.failedAt {
+		h.incidents++
 	}
 	h.failures, h.failedAt = h.failures+1, now
-	if h.failures < max(minFailures, running) || now < h.penaltyUntil {
+	if h.failures < max(minFailures, running) || h.incidents < minFailures || now < h.penaltyUntil {
 		return
 	}
 	if now.Sub(h.penaltyUntil) > maxPenalty {
@@ -55,6 +65,13 @@ func (h *health) noteFailure(now sharding.Instant, reason string, running int) {
 	}
 	h.penalty = min(max(2*h.penalty, minPenalty), maxPenalty)
 	h.penaltyUntil, h.why = now.Add(h.penalty), fmt.Sprintf("shards keep failing on it, the last because: %s", reason)
+}
+
+// pardon ends the penalty for a shared fault, once the worker has shown that it can start shards again.
+func (h *health) pardon(now sharding.Instant) {
+	if h.startedAt > h.troubledAt && now.Sub(h.startedAt) >= healthGrace { // a handler counts as started at once
+		h.failures, h.incidents, h.penalty, h.penaltyUntil = 0, 0, 0, 0
+	}
 }
 
 // reason returns why the worker should be unhealthy now, or "".

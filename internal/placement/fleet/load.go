@@ -24,6 +24,10 @@ const (
 	staleAfter = 15 * time.Second
 	// longestWindow is more than the span of any average.
 	longestWindow = time.Hour
+	// maxRounding is the part of a worker's load that may be lost or gained by rounding, without a warning.
+	maxRounding = 0.2
+	// A metric that has been wholeEnough on some worker has a good unit, and is only idle when it is small.
+	wholeEnough = 100
 )
 
 // level is the moving average of a shard's metric. It begins with its first sample above 0.
@@ -84,11 +88,19 @@ func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workera
 		levels := f.shards.metrics[name]
 		s.warning = cmp.Or(s.warning, f.sample(now, n, s, c, name))
 		metric := protocol.Metric{Type: t.Name(), Name: name}
+		var sum, lost float64
 		for _, i := range t.ShardsOf(n) {
 			if t.Owner(i) == n && levels[i].known(now) {
 				value := protocol.ShardValue{Shard: sharding.ShardID(i), Value: uint32(math.Round(levels[i].value))}
 				metric.Shards = append(metric.Shards, value)
+				sum, lost = sum+levels[i].value, lost+math.Abs(levels[i].value-float64(value.Value))
 			}
+		}
+		rounded := lost > maxRounding*sum
+		f.shards.whole[name] = f.shards.whole[name] || !rounded && sum >= wholeEnough
+		if rounded && !f.shards.whole[name] {
+			s.warning = cmp.Or(s.warning, fmt.Sprintf("the values of the metric %q are too small, because strategies "+
+				"see whole numbers: report it in a smaller unit, such as thousandths", name))
 		}
 		report.Metrics = append(report.Metrics, metric)
 	}

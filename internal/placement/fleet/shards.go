@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -18,16 +19,28 @@ const (
 	failureMemory = 5 * time.Minute
 	// maxFailedOn is how many workers are remembered for a shard that keeps failing.
 	maxFailedOn = 16
+
+	// With one callback for all shards, a bad shard fails all that start with it. So those that fail together for a
+	// second time return in retryParts parts, each as long after the other as the failed start took, within bounds.
+	retryParts = 4
+	minPartGap = 250 * time.Millisecond
+	maxPartGap = 15 * time.Second
 )
 
 // shards is what the leader knows of a type's shards, besides the log.
 type shards struct {
-	since     []sharding.Instant // when its start, stop or fence began; 0 if it runs, or has no owner
-	told      []bool             // its owner has called since it last changed
-	inTransit int                // how many of those are not 0
-	listed    []listing          // what the call in hand says; otherwise all are unlisted
-	failures  map[uint32]failure
-	metrics   map[string][]level
+	since       []sharding.Instant // when its start, stop or fence began; 0 if it runs, or has no owner
+	queued      []sharding.Instant // that may have waited for another until then
+	told        []bool             // its owner has called since it last changed
+	inTransit   int                // how many of those are not 0
+	listed      []listing          // what the call in hand says; otherwise all are unlisted
+	failures    map[uint32]failure
+	restarts    []restart
+	deaths      []*deaths // nil for a sound shard
+	isolated    []uint32  // see Fleet.Isolated
+	unannounced []uint32  // see Fleet.TakeQuarantined
+	metrics     map[string][]level
+	whole       map[string]bool // the metrics that have been large enough to be rounded
 }
 
 // listing is the list of a call in which a shard is.
@@ -48,12 +61,14 @@ type failure struct {
 	worker sharding.NodeID
 	reason string
 	all    []sharding.NodeID // the workers of the failures in a row, the latest last
+	delay  time.Duration     // of its part, after the backoff
 }
 
 func newShards(n uint32) shards {
 	return shards{
 		since: make([]sharding.Instant, n), listed: make([]listing, n), failures: map[uint32]failure{},
-		told: make([]bool, n), metrics: map[string][]level{},
+		told: make([]bool, n), metrics: map[string][]level{}, whole: map[string]bool{},
+		queued: make([]sharding.Instant, n), restarts: make([]restart, n), deaths: make([]*deaths, n),
 	}
 }
 
@@ -73,7 +88,7 @@ func (f *Fleet) InTransit() int { return f.shards.inTransit }
 // ShardChanged follows an entry that has changed a shard. At the start of a term, it is called for those that move.
 func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 	delete(f.pending.shards, i)
-	f.shards.told[i] = false
+	f.shards.told[i], f.shards.restarts[i] = false, noRestart
 	if f.t.State(i) == protocol.Unassigned || f.off.Calls && f.t.State(i) == protocol.Homed {
 		f.shards.setSince(i, 0)
 		return
@@ -81,6 +96,9 @@ func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 	f.shards.setSince(i, max(now, 1))
 	if f.t.State(i) == protocol.Homed {
 		f.holdLoad(now, i)
+		if d := f.shards.deaths[i]; d != nil {
+			d.grantedAt = now
+		}
 	}
 }
 
@@ -94,10 +112,34 @@ func (f *Fleet) reviewShards(now sharding.Instant, n uint32, s *session, c *work
 			}
 		}
 	}
-	for _, i := range t.ShardsOf(n) {
-		if t.Owner(i) == n {
-			f.reviewShard(now, s, c, seen, i)
-			listed[i] = unlisted
+	owned := slices.DeleteFunc(t.ShardsOf(n), func(i uint32) bool { return t.Owner(i) != n })
+	f.discountWaits(now, seen, owned)
+	for _, i := range owned {
+		f.reviewShard(now, s, c, seen, i)
+		listed[i] = unlisted
+	}
+}
+
+func (f *Fleet) timeout() time.Duration {
+	return time.Duration(f.t.WorkerSettings().Timeout) * time.Millisecond
+}
+
+// discountWaits follows the starts and stops that a call reports as ended. A worker's callbacks never overlap, so those
+// that began later may have waited until now. The timeout then counts from now, unless it has already run out once.
+func (f *Fleet) discountWaits(now sharding.Instant, seen uint64, owned []uint32) {
+	x, earliest := &f.shards, now.Add(1)
+	for _, i := range owned {
+		ended := x.listed[i] == running
+		if f.t.State(i) != protocol.Homed {
+			ended = x.listed[i] == unlisted && seen >= f.t.ShardChangedAt(i)
+		}
+		if x.since[i] != 0 && (ended || x.listed[i] == failed) {
+			earliest = min(earliest, x.since[i])
+		}
+	}
+	for _, i := range owned {
+		if x.since[i] >= earliest && now.Sub(x.since[i]) <= f.timeout() {
+			x.queued[i] = now
 		}
 	}
 }
@@ -106,10 +148,11 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 	t, listed, since := f.t, f.shards.listed[i], f.shards.since[i]
 	state := t.State(i)
 	acknowledges := state != protocol.Homed && (seen >= t.ShardChangedAt(i) || f.off.Seen)
-	timeout := time.Duration(t.WorkerSettings().Timeout) * time.Millisecond
+	lost := state == protocol.Homed && seen >= t.ShardChangedAt(i) &&
+		(listed == unlisted || listed == busy && since == 0 && s.lapsed)
 	switch {
 	case listed == failed && state == protocol.Homed:
-		f.noteFailure(now, s, i, cmp.Or(workerapi.Printable(c.Error), "the worker gave no reason"), len(c.Running))
+		f.noteFailure(now, s, c, i, cmp.Or(workerapi.Printable(c.Error), "the worker gave no reason"))
 		f.pending.decide(i, t.Epoch(i), shardFailed)
 	case listed == failed, listed == unlisted && acknowledges:
 		f.pending.decide(i, t.Epoch(i), shardStopped)
@@ -118,7 +161,18 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 			f.pending.decide(i, t.Epoch(i), shardLapsed)
 		}
 	case listed == running && state == protocol.Homed:
+		if since != 0 {
+			s.health.startedAt = now
+		}
+		if !s.health.worked {
+			s.health.worked, s.health.workedAt = true, now
+		}
+		f.shards.restarts[i] = noRestart
 		f.shards.setSince(i, 0)
+		f.noteSurvival(now, s, i)
+	case f.shards.restarts[i] == restartWaits, lost && f.shards.restarts[i] == noRestart && f.startInterval() > 0:
+		f.shards.restarts[i] = restartWaits
+		f.shards.setSince(i, max(now, 1))
 	case since == 0: // it has been lost with a lease, or the term is new
 		f.shards.setSince(i, max(now, 1))
 	case s.withheld && listed == unlisted && state == protocol.Homed:
@@ -126,17 +180,17 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 	case seen < t.ShardChangedAt(i) && !f.shards.told[i]: // the reply to this call is the first that has the change
 		f.shards.setSince(i, max(now, 1))
 		f.shards.told[i] = true
-	case now.Sub(since) > timeout:
+	case now.Sub(max(since, f.shards.queued[i])) > f.timeout():
 		if state == protocol.Homed {
-			f.noteFailure(now, s, i, "its start took longer than worker.timeout", len(c.Running))
+			f.noteFailure(now, s, c, i, "its start took longer than worker.timeout")
 		}
 		f.pending.decide(i, t.Epoch(i), shardTimedOut)
 	}
 }
 
-// noteFailure counts a failure against a shard. It also counts against the worker, unless the shard has just failed on
+// noteFailure counts a failure against a shard. It also counts against the worker, unless the shard has lately failed on
 // another one.
-func (f *Fleet) noteFailure(now sharding.Instant, s *session, i uint32, reason string, running int) {
+func (f *Fleet) noteFailure(now sharding.Instant, s *session, c *workerapi.Call, i uint32, reason string) {
 	last := f.shards.failures[i]
 	if last.epoch == f.t.Epoch(i) {
 		return
@@ -144,12 +198,19 @@ func (f *Fleet) noteFailure(now sharding.Instant, s *session, i uint32, reason s
 	if now.Sub(last.at) > failureMemory {
 		last = failure{}
 	}
-	if last.count == 0 || last.worker == s.member.Node {
-		s.health.noteFailure(now, reason, running)
-	}
 	all := slices.DeleteFunc(last.all, func(name sharding.NodeID) bool { return name == s.member.Node })
+	since := f.shards.since[i]
+	s.health.troubledAt = now
+	if len(all) == 0 {
+		s.health.noteFailure(now, reason, len(c.Running), since != 0 && f.shards.listed[i] == failed)
+	}
+	var delay time.Duration
+	if since != 0 && last.count > 0 && len(c.Failed)+len(c.Busy) > 1 {
+		s.part = (s.part + 1) % retryParts
+		delay = time.Duration(s.part) * min(max(now.Sub(since), minPartGap), maxPartGap)
+	}
 	all = append(all[max(len(all)+1-maxFailedOn, 0):], s.member.Node)
-	f.shards.failures[i] = failure{last.count + 1, f.t.Epoch(i), now, s.member.Node, reason, all}
+	f.shards.failures[i] = failure{last.count + 1, f.t.Epoch(i), now, s.member.Node, reason, all, delay}
 }
 
 // lastFailure returns that of a shard whose last owner has failed to run it.
@@ -163,9 +224,10 @@ func (f *Fleet) lastFailure(i uint32) failure {
 // FailedOn returns the name of a shard's last owner if the shard has failed there, or else "".
 func (f *Fleet) FailedOn(i uint32) sharding.NodeID { return f.lastFailure(i).worker }
 
-// FailedLatelyOn returns the names of the workers on which a shard has failed, until it counts as sound again.
+// FailedLatelyOn returns the names of the workers on which a shard has failed, until it counts as sound again. A fault
+// that all workers have shared says nothing about them.
 func (f *Fleet) FailedLatelyOn(now sharding.Instant, i uint32) []sharding.NodeID {
-	if last := f.shards.failures[i]; now.Sub(last.at) <= failureMemory {
+	if last := f.shards.failures[i]; now.Sub(last.at) <= failureMemory && last.at > f.shared.activeAt {
 		return last.all
 	}
 	return nil
@@ -173,14 +235,20 @@ func (f *Fleet) FailedLatelyOn(now sharding.Instant, i uint32) []sharding.NodeID
 
 // Failure returns the worker on which a shard has failed last in this term and the reason, or two empty strings.
 func (f *Fleet) Failure(i uint32) (worker sharding.NodeID, reason string) {
-	return f.shards.failures[i].worker, f.shards.failures[i].reason
+	last := f.shards.failures[i]
+	if int(i) < len(f.shards.deaths) {
+		if d := f.shards.deaths[i]; d != nil && d.count >= suspectAfter && d.at > last.at {
+			return d.worker.Node, fmt.Sprintf("%d workers in a row have died while they had it", d.count)
+		}
+	}
+	return last.worker, last.reason
 }
 
 // RetryAt returns when a shard without an owner may get one.
 func (f *Fleet) RetryAt(i uint32) sharding.Instant {
-	last := f.lastFailure(i)
+	last, afterDeath := f.lastFailure(i), f.shards.deaths[i].retryAt()
 	if last.count < 2 {
-		return 0
+		return afterDeath
 	}
-	return last.at.Add(min(minBackoff<<min(last.count-2, 10), maxBackoff))
+	return max(last.at.Add(min(minBackoff<<min(last.count-2, 10), maxBackoff)+last.delay), afterDeath)
 }

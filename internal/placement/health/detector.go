@@ -36,6 +36,7 @@ type Detector struct {
 	suspects int // among members
 
 	sharedAt map[subject]sharding.Instant // when a dependency last failed on all nodes
+	late     bool                         // see Yields
 	yielding sharding.Instant             // since when another node would be a better leader; 0: none would
 	yieldAt  sharding.Instant             // leadership is not offered again before
 	yieldGap time.Duration                // between the last offer and yieldAt

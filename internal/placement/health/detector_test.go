@@ -78,7 +78,7 @@ func (r *rig) run(w world, d time.Duration) string {
 			}
 		}
 		r.Evaluate(r.at, members)
-		if y := r.Yields(func(sharding.Member) bool { return true }); y != nil && r.successors == nil {
+		if y := r.Yields(func(sharding.Member) bool { return true }, false); y != nil && r.successors == nil {
 			r.successors = y.To
 		}
 	}
@@ -174,7 +174,7 @@ func TestIsolatedLeaderYieldsUnlessAllAreIsolated(t *testing.T) {
 				r.Observe(r.at, member(x), w.reportOf(x, r.names))
 			}
 			r.Evaluate(r.at, members)
-			y = r.Yields(func(sharding.Member) bool { return true })
+			y = r.Yields(func(sharding.Member) bool { return true }, false)
 		}
 		return y
 	}

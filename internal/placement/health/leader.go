@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -28,7 +29,17 @@ func (d *Detector) handicap(n *node) (h int) {
 	for _, e := range n.edges {
 		h += 2 * count(e.cut || e.silent && n != d.self) * (1 + count(e.peer.reachesMajority))
 	}
-	return h + count(!d.Conditions(n.member).Prompt())
+	return h + count(!d.conditionsOfLeader(n).Prompt())
+}
+
+// conditionsOfLeader returns the conditions that count against a possible leader. While commits are late, a slow disk
+// counts before it is confirmed, because leases would expire meanwhile.
+func (d *Detector) conditionsOfLeader(n *node) protocol.Conditions {
+	conditions := d.Conditions(n.member)
+	if r := n.record(subject{fault: protocol.FaultSlowDisk}); d.late && r != nil && r.seen {
+		conditions = append(conditions, r.condition)
+	}
+	return conditions
 }
 
 // findMajorities sets reachesMajority.
@@ -55,8 +66,9 @@ type Yield struct {
 }
 
 // Yields returns nil unless the leader should transfer its role now. It follows each Evaluate. eligible says who runs a
-// Raft server.
-func (d *Detector) Yields(eligible func(sharding.Member) bool) *Yield {
+// Raft server, and late that commits take too long for the leases of workers.
+func (d *Detector) Yields(eligible func(sharding.Member) bool, late bool) *Yield {
+	d.late = late
 	if len(d.self.edges) > 0 {
 		d.findMajorities(eligible)
 	}
@@ -88,7 +100,7 @@ func (d *Detector) Yields(eligible func(sharding.Member) bool) *Yield {
 	d.yieldAt, d.quiet, d.offered = d.now.Add(d.yieldGap), d.now.Add(yieldTakes), len(better)
 	y := &Yield{Why: "it cannot exchange messages with all nodes", Slow: slow}
 	if slow {
-		y.Why, d.yieldAt, d.quiet = d.Conditions(d.self.member)[0].Message, d.quiet, 0
+		y.Why, d.yieldAt, d.quiet = d.conditionsOfLeader(d.self)[0].Message, d.quiet, 0
 	}
 	slices.SortStableFunc(better, func(a, b *node) int { return d.handicap(a) - d.handicap(b) })
 	for _, n := range better {

@@ -28,6 +28,8 @@ const (
 	maxLinks  = 32
 
 	syncSamples = 5
+	// One sync that takes so long counts without the others, because the median would need many seconds to follow.
+	stalledSync = 500 * time.Millisecond
 )
 
 // Monitor is one node's observer.
@@ -176,10 +178,13 @@ func (m *Monitor) SyncEnded(now sharding.Instant) {
 	m.syncBegan = 0
 }
 
-// syncTime is the median of the last syncs, or the age of one that hangs.
+// syncTime is the median of the last syncs, or the time of the latest if that has stalled or hangs.
 func (m *Monitor) syncTime(now sharding.Instant) (d time.Duration) {
 	if len(m.syncs) > 0 {
 		d = median(slices.Clone(m.syncs))
+		if last := m.syncs[len(m.syncs)-1]; last > stalledSync {
+			d = max(d, last)
+		}
 	}
 	if age := now.Sub(m.syncBegan); m.syncBegan != 0 && age > time.Second {
 		d = max(d, age)
@@ -241,7 +246,8 @@ func differ(a, b *protocol.HealthReport) bool {
 	sameDependency := func(x, y protocol.DependencyReport) bool {
 		return x.Starting == y.Starting && (x.Error == "") == (y.Error == "")
 	}
-	return a.DiskFault != b.DiskFault || (a.LogFault == "") != (b.LogFault == "") ||
+	stalls := func(r *protocol.HealthReport) bool { return r.SyncMicros > uint64(stalledSync.Microseconds()) }
+	return a.DiskFault != b.DiskFault || (a.LogFault == "") != (b.LogFault == "") || stalls(a) != stalls(b) ||
 		(a.ClockFault == "") != (b.ClockFault == "") ||
 		!slices.EqualFunc(a.Links, b.Links, sameLink) ||
 		!slices.EqualFunc(a.Dependencies, b.Dependencies, sameDependency)

@@ -108,6 +108,11 @@ func (t *Type) changeWorkerShards(c *protocol.WorkerChanges) {
 			t.unassign(i, protocol.CauseFailed)
 		}
 	}
+	for _, se := range c.Quarantined {
+		if i := uint32(se.Shard); i < t.numShards && t.state[i] == protocol.Unassigned && t.epoch[i] == se.Epoch {
+			t.recordDecision(i, protocol.Decision{Cause: protocol.CauseLapsed}, ReasonQuarantined)
+		}
+	}
 	t.applyFence(&protocol.FenceShards{Shards: c.TimedOut, Cause: protocol.CauseTimeout})
 	t.applyRelease(&protocol.ReleaseShards{Shards: c.Lapsed, Cause: protocol.CauseTimeout})
 }

@@ -32,6 +32,12 @@ type workerState struct {
 
 const maxCounts = 256
 
+// These reasons tell a new leader of a quarantine. The log stores them, so their wording must not change.
+const (
+	ReasonQuarantined = "it is in quarantine, because the workers that run it keep dying"
+	ReasonTrial       = "it was in quarantine, and this worker had no other shards"
+)
+
 // workerIndex is derived, and is not in snapshots.
 type workerIndex struct {
 	slots    []uint32   // sorted by member; replaced rather than changed

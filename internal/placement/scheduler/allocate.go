@@ -105,7 +105,7 @@ func (a *allocator) run() {
 		shards = p.preallocate(a, shards)
 	}
 	if possible {
-		shards = a.firstToStart(shards)
+		shards = v.nextPart(a.firstToStart(shards), len(a.hosts.candidates))
 	}
 	switch {
 	case len(shards) == 0:

@@ -191,7 +191,11 @@ func (f *failures) unreliableWorker(in Intent, _ *metadata.Node) string {
 	case !v.Fleet.Established(in.Target):
 		return "that worker has not renewed its lease for a whole lease yet"
 	case slices.Contains(v.Fleet.FailedLatelyOn(v.Now(), in.Shard), in.Target.Node):
-		return "the shard has lately failed on that worker"
+		return failedThere
+	case v.isSuspect(in.Shard):
+		return suspected
+	case v.Fleet.KeepsShards(v.Now(), in.from):
+		return "workers have become unhealthy, and the fault may be one that all share"
 	}
 	return ""
 }

@@ -81,6 +81,9 @@ func (s *Scheduler) newCallAmong(op pluginapi.Op, cause Cause, candidates []shar
 	})
 	s.waits.show(c.Input)
 	s.view.hideUnfitWorkers(c)
+	if op == pluginapi.OpRebalance && s.view.Fleet != nil {
+		s.refusals.showRefused(c.Input)
+	}
 	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
 	return c
 }
@@ -235,7 +238,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	if r.Verdict == VerdictOK && len(declined) > 0 {
 		s.allocator.warnDeclined(c, len(declined), r.Homes.Reason)
 	}
-	s.view.trimToCapacity(owners)
+	s.view.trimOwners(c.Shards, owners)
 	if c.cause == Allocation {
 		if !slices.ContainsFunc(owners, func(who sharding.Member) bool { return !who.IsZero() }) {
 			declined = c.Shards // every chosen worker is full, so another call now would end the same way

@@ -27,7 +27,7 @@ const (
 	// leftLately is how many log entries before the last candidate a node may have left, to be waited for. An idle node
 	// causes one for each renewal of its lease, so this is about a minute.
 	leftLately = 64
-	// expectTimeout is how long after the first worker an allocation waits for worker.expect.
+	// expectTimeout is how long after the latest worker an allocation waits for worker.expect.
 	expectTimeout = time.Minute
 )
 
@@ -44,6 +44,9 @@ type hosts struct {
 	lostAt      uint64           // the log index at which the last candidate went; 0 if there never was one
 	gatherUntil sharding.Instant // 0 if the type is not gathering
 	resized     bool             // see Scheduler.Resized
+	gathered    int              // the most workers that have been found while gathering
+
+	spare sharding.Member // the worker that is kept for quarantined shards, or zero
 }
 
 // reset takes the candidates without gathering.
@@ -106,7 +109,7 @@ func (h *hosts) findCandidates(living []sharding.Member) (out []sharding.Member)
 			out = append(out, who)
 		}
 	}
-	return unlessAll(out, h.onProbation)
+	return unlessAll(out, func(who sharding.Member) bool { return who == h.spare || h.onProbation(who) })
 }
 
 func (h *hosts) findReplicaHosts(living []sharding.Member) []sharding.Member {
@@ -207,8 +210,8 @@ func (h *hosts) gathersWorkers(candidates int, keeping bool) bool {
 	first := len(h.candidates) == 0 && !h.resized && !v.AnyOwned() && !keeping
 	h.resized = h.resized && candidates == 0 && len(v.Slots()) > 0
 	if first && candidates > 0 && candidates < expect {
-		if h.gatherUntil == 0 {
-			h.gatherUntil = v.Now().Add(timeout)
+		if h.gatherUntil == 0 || candidates > h.gathered && v.WorkerSettings().Expect > 0 {
+			h.gatherUntil, h.gathered = v.Now().Add(timeout), candidates
 		}
 		if v.Now() < h.gatherUntil {
 			return true

@@ -167,13 +167,12 @@ func (e *evacuator) successorOf(c *protocol.Copies, slots map[sharding.Incarnati
 // evacuateWorkers moves the shards of all unhealthy workers together, if there is a healthy one.
 func (e *evacuator) evacuateWorkers() {
 	v := e.view
-	if len(e.hosts.candidates) == 0 || v.NodeOf(e.hosts.candidates[0]).Severity.Sheds() ||
-		v.Now() < e.nextCall {
+	if len(e.hosts.candidates) == 0 || v.grade(e.hosts.candidates[0]).Sheds() || v.Now() < e.nextCall {
 		return
 	}
 	b := e.newBatch(Evacuation)
 	for _, slot := range v.Slots() {
-		if b.full() || !v.Node(slot).Severity.Sheds() {
+		if n := v.Node(slot); b.full() || !n.Severity.Sheds() || v.Fleet.KeepsShards(v.Now(), n.Member) {
 			continue
 		}
 		for _, i := range v.ShardsOf(slot) {

@@ -24,6 +24,8 @@ func (s *Scheduler) Explain(i uint32) string {
 	switch refused := s.refusals.explain(i); {
 	case s.waits.shards[i] != nil:
 		return s.waits.explain(i, s.drainReturner.holdUntil)
+	case unallocated && s.view.Fleet != nil && s.view.Fleet.Quarantined(i):
+		return s.quarantine.explain(s.allocator.pending[i].backoff)
 	case s.view.Now() < keptUntil:
 		return fmt.Sprintf("it waits for node %s to restart, for at most %s more (proxy.keep_for)",
 			s.drainReturner.shards[i].from, s.view.timeUntil(keptUntil))
@@ -43,6 +45,10 @@ func (s *Scheduler) Explain(i uint32) string {
 			s.view.timeUntil(s.allocator.pending[i].backoff), s.rules.of(i))
 	case refused != "":
 		return refused
+	case unallocated && s.view.Now() < s.allocator.pending[i].backoff:
+		return "it keeps failing, and is tried again in " + s.view.timeUntil(s.allocator.pending[i].backoff).String()
+	case unallocated && s.starts.available() == 0:
+		return "it waits for its turn, because of worker.start_rate"
 	case unallocated && !requested:
 		return "it gets an owner with its first message"
 	case unallocated || s.view.mustLeave(owner, i):

@@ -28,6 +28,7 @@ type Scheduler struct {
 	refusals   *refusalLog
 	waits      *waitList
 	rules      *Rules
+	quarantine *quarantine
 
 	// sources has each of the sources below once, under the first cause that it finds.
 	sources         [numCauses]source
@@ -67,6 +68,7 @@ func (s *Scheduler) initServices() {
 	s.failures = &failures{view: v, group: s.group, hosts: s.hosts, targets: failedTargets{}}
 	s.budget = &budget{view: v, colocation: s.colocation}
 	s.starts = &startLimiter{view: v}
+	s.quarantine = &quarantine{view: v, hosts: s.hosts}
 	s.waits = &waitList{
 		view: v, moves: s.moves, budget: s.budget, window: &s.rebalancer.window, waitPipeline: s,
 		shards: map[uint32]*wait{},
@@ -87,7 +89,8 @@ func (s *Scheduler) initSources() {
 	}
 	s.allocator = allocator{
 		env: e, starts: s.starts, refusals: s.refusals, nameStandbys: s.standbyRepairer.name,
-		preallocators: []preallocator{&s.drainReturner, s.colocation}, pending: map[uint32]pendingAllocation{},
+		preallocators: []preallocator{s.quarantine, &s.drainReturner, s.colocation},
+		pending:       map[uint32]pendingAllocation{},
 	}
 	s.evacuator = evacuator{env: e}
 	s.drainer = drainer{
@@ -130,6 +133,12 @@ func (s *Scheduler) Drive() {
 		s.strategy, s.allocator.warnDeclinedAt = seq, 0
 	}
 	s.trackLeading()
+	if !s.moves.deciding { // otherwise a worker that seems empty may be about to get shards
+		changed := s.quarantine.chooseSpare()
+		if changed {
+			s.UpdateCandidates(s.view.Living())
+		}
+	}
 	for c, source := range &s.sources {
 		if source != nil {
 			source.run()

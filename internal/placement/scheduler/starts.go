@@ -1,47 +1,27 @@
 package scheduler
 
 import (
-	"time"
-
 	"github.com/droverhq/drover/sharding"
 )
 
 // windowShare is the part of a type's shards that optional moves may keep stopping or starting.
 const windowShare = 20
 
-// startLimiter limits how many shards of a worker type start and stop. Its token bucket for worker.start_rate holds the
-// starts of one second, and at least one. It sets no limit for other types.
-type startLimiter struct {
-	view    *View
-	emptyAt sharding.Instant // the tokens that have accrued until then are spent
-}
-
-// interval returns the time in which one token accrues, or 0 if starts are not limited.
-func (s *startLimiter) interval() time.Duration {
-	if s.view.Fleet == nil {
-		return 0
-	}
-	return time.Duration(s.view.WorkerSettings().StartEvery) * time.Microsecond
-}
-
-// refill returns the instant from which the tokens in the bucket have accrued.
-func (s *startLimiter) refill(every time.Duration) sharding.Instant {
-	return max(s.emptyAt, s.view.Now().Add(-max(time.Second, every)))
-}
+// startLimiter limits how many shards of a worker type start and stop. It sets no limit for other types.
+type startLimiter struct{ view *View }
 
 // available returns how many shards may be given an owner now.
 func (s *startLimiter) available() int {
-	every := s.interval()
-	if every == 0 {
+	if s.view.Fleet == nil {
 		return sharding.MaxShards
 	}
-	return max(int(s.view.Now().Sub(s.refill(every))/every), 0)
+	return s.view.Fleet.StartsAvailable(s.view.Now())
 }
 
-// charge takes the token for one start.
+// charge counts one start against worker.start_rate.
 func (s *startLimiter) charge() {
-	if every := s.interval(); every > 0 {
-		s.emptyAt = s.refill(every).Add(every)
+	if s.view.Fleet != nil {
+		s.view.Fleet.ChargeStart(s.view.Now())
 	}
 }
 

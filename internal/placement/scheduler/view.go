@@ -130,7 +130,7 @@ func (v *View) rankOf(who sharding.Member) int { return v.NodeOf(who).Rank }
 // grade returns a member's severity. It includes a full or faulty store, of which the leader knows before the
 // log does.
 func (v *View) grade(who sharding.Member) (grade metadata.Severity) {
-	if !v.config.Off.Candidates {
+	if !v.config.Off.Candidates && (v.Fleet == nil || !v.Fleet.SharesFault(who)) {
 		grade = v.NodeOf(who).Severity
 	}
 	if v.HasReplicas() && v.Full(who) {

@@ -1,12 +1,15 @@
 package scheduler
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )
 
 // A worker type has the same sources of moves as any other, with workers as its nodes. These things differ (see also
-// the table in kinds.go, and starts.go):
+// the table in kinds.go, starts.go and quarantine.go):
 //
 //   - A slow start or stop is the user's own, and no sign of overload. So the window is a fixed part of the shards. It
 //     also limits drains, pins and rules, but not the shards of a worker that ends or is unhealthy.
@@ -23,21 +26,32 @@ type Fleet interface {
 	FailedOn(shard uint32) sharding.NodeID
 	FailedLatelyOn(now sharding.Instant, shard uint32) []sharding.NodeID
 	InTransit() int
+
+	StartsAvailable(now sharding.Instant) int
+	ChargeStart(now sharding.Instant)
+
+	SharesFault(sharding.Member) bool
+	KeepsShards(now sharding.Instant, who sharding.Member) bool
+
+	Suspect(shard uint32) (of sharding.Member, suspects int)
+	Apart(shard uint32, workers []sharding.Member) sharding.Member
+	Quarantined(shard uint32) bool
+	Isolated() []uint32
 }
 
 func (v *View) hasCapacity(who sharding.Member) bool {
 	return v.Fleet == nil || v.Capacity(v.Cluster().SlotOf(who)) > 0
 }
 
-// trimToCapacity removes the owners that a strategy has chosen too often. It does not know of worker.max_shards.
-func (v *View) trimToCapacity(owners []sharding.Member) {
+// trimOwners removes the owners that a strategy may not choose. It knows neither worker.max_shards nor quarantines.
+func (v *View) trimOwners(shards []uint32, owners []sharding.Member) {
 	if v.Fleet == nil {
 		return
 	}
 	given := map[sharding.Member]int{}
 	for k, who := range owners {
 		given[who]++
-		if given[who] > v.Capacity(v.Cluster().SlotOf(who)) {
+		if given[who] > v.Capacity(v.Cluster().SlotOf(who)) || v.Fleet.Quarantined(shards[k]) {
 			owners[k] = sharding.Member{}
 		}
 	}
@@ -58,10 +72,34 @@ func (v *View) hideUnfitWorkers(c *Call) {
 	})
 }
 
+// The reasons for which the move of one shard to a worker is refused, although that of another may be admitted.
+const (
+	failedThere = "the shard has lately failed on that worker"
+	suspected   = "the last workers of the shard have died, so it stays apart from the shards that were with it"
+)
+
+// showRefused shows the shards whose moves were lately refused for those reasons as pinned to their owners. Otherwise a
+// strategy would propose the same moves again, and no others.
+func (l *refusalLog) showRefused(in *pluginapi.Snapshot) {
+	v, pins := l.view, len(in.Pinned)
+	for i, r := range l.last { // unordered: sorted below
+		lasts := r.reason == suspected && v.isSuspect(i) ||
+			r.reason == failedThere && slices.Contains(v.Fleet.FailedLatelyOn(v.Now(), i), r.target)
+		if lasts && r.cause == Rebalance && r.epoch == v.Epoch(i) && v.Owner(i) != 0 && v.RequestedPin(i) == "" &&
+			v.Now().Sub(r.at) < refusalLasts {
+			in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: in.OwnerOf(i)})
+		}
+	}
+	if len(in.Pinned) > pins {
+		slices.SortStableFunc(in.Pinned, func(a, b pluginapi.Pin) int { return cmp.Compare(a.Shard, b.Shard) })
+		in.Pinned = slices.CompactFunc(in.Pinned, func(a, b pluginapi.Pin) bool { return a.Shard == b.Shard })
+	}
+}
+
 // avoidFailedWorkers keeps the shards of an allocation from where they are likely to be lost again.
 func (v *View) avoidFailedWorkers(c *Call, pending map[uint32]pendingAllocation) {
 	fleet := v.Fleet
-	if fleet == nil {
+	if fleet == nil || v.keepApart(c, pending) {
 		return
 	}
 	failed, lately := map[sharding.NodeID]bool{}, map[sharding.NodeID]bool{}

@@ -1,0 +1,135 @@
+package scheduler
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/sharding"
+)
+
+// Package fleet finds the shards that may kill their workers (deaths.go). The scheduler keeps them from others:
+//
+//   - The suspects of one death are allocated in parts, each with one candidate, and are not rebalanced.
+//   - While a shard is in quarantine, or about to be, one worker without shards is the spare, which is no candidate.
+//     Quarantined shards start only there, one at a time.
+//
+// No worker is emptied to be the spare. So each start that kills it takes a new process, and if nothing restarts the
+// dead ones, the fleet does not shrink further.
+
+const (
+	// maxParts bounds the strategy calls for the suspects of one death.
+	maxParts = 32
+	// quarantineRetry is how often a quarantined shard whose backoff has ended looks for a spare.
+	quarantineRetry = 250 * time.Millisecond
+)
+
+// quarantine is the preallocator for quarantined shards.
+type quarantine struct {
+	view  *View
+	hosts *hosts
+
+	checked uint64 // the log index at which the spare was last chosen
+}
+
+// chooseSpare reports whether another worker, or none, is the spare now.
+func (q *quarantine) chooseSpare() bool {
+	v, before := q.view, q.hosts.spare
+	if v.Fleet == nil || len(v.Fleet.Isolated()) == 0 && before.IsZero() || q.checked == v.Cluster().Index() {
+		return false
+	}
+	q.checked, q.hosts.spare = v.Cluster().Index(), sharding.Member{}
+	workers, isolated := q.hosts.findCandidates(v.Living()), v.Fleet.Isolated()
+	// The other shards come first.
+	if len(isolated) > 0 && (len(workers)-1)*int(v.WorkerSettings().MaxShards) >= int(v.NumShards())-len(isolated) {
+		if slices.Contains(workers, before) {
+			workers = slices.Insert(workers, 0, before)
+		}
+		if k := slices.IndexFunc(workers, q.canBeSpare); k >= 0 {
+			q.hosts.spare = workers[k]
+		}
+	}
+	return q.hosts.spare != before
+}
+
+func (q *quarantine) canBeSpare(who sharding.Member) bool {
+	v := q.view
+	isOther := func(i uint32) bool { return !v.Fleet.Quarantined(i) }
+	isPinnedHere := func(i uint32) bool { return v.Pin(i) == who.Node && isOther(i) }
+	slot := v.Cluster().SlotOf(who)
+	return len(v.UnorderedShardsOf(slot)) <= 1 && !slices.ContainsFunc(v.ShardsOf(slot), isOther) &&
+		!slices.ContainsFunc(v.Pinned(), isPinnedHere) &&
+		slices.ContainsFunc(v.Fleet.Isolated(), func(i uint32) bool { return q.permits(i, who) })
+}
+
+func (q *quarantine) permits(i uint32, who sharding.Member) bool {
+	return !q.view.rules.forbids(i, who) && !q.view.PinnedElsewhere(i, who)
+}
+
+// preallocate gives a quarantined shard to the spare if that is free, and lets the others wait.
+func (q *quarantine) preallocate(a assigner, shards []uint32) (others []uint32) {
+	v, spare := q.view, q.hosts.spare
+	if v.Fleet == nil || len(v.Fleet.Isolated()) == 0 {
+		return shards
+	}
+	free := !spare.IsZero() && len(v.UnorderedShardsOf(v.Cluster().SlotOf(spare))) == 0
+	for _, i := range shards {
+		switch {
+		case !v.Fleet.Quarantined(i):
+			others = append(others, i)
+		case free && q.permits(i, spare):
+			a.assignTo([]uint32{i}, []sharding.Member{spare}, metadata.ReasonTrial)
+			return nil
+		default:
+			a.postpone([]uint32{i}, v.Now().Add(quarantineRetry))
+		}
+	}
+	return others
+}
+
+// explain says what a quarantined shard without an owner waits for.
+func (q *quarantine) explain(backoff sharding.Instant) string {
+	next := "waits for a worker without other shards: start one"
+	if q.view.Now() < backoff {
+		next = fmt.Sprintf("is tried again in %s, on a worker without other shards", q.view.timeUntil(backoff))
+	}
+	return "it is in quarantine, and " + next + "; drover shard move starts it at once"
+}
+
+// isSuspect reports whether a shard may be what has killed its last workers.
+func (v *View) isSuspect(i uint32) bool {
+	_, suspects := v.Fleet.Suspect(i)
+	return suspects > 0 || v.Fleet.Quarantined(i)
+}
+
+// nextPart cuts the shards of an allocation to the sound ones, or else to the suspects that one worker is to get.
+func (v *View) nextPart(shards []uint32, workers int) []uint32 {
+	if v.Fleet == nil || !slices.ContainsFunc(shards, v.isSuspect) {
+		return shards
+	}
+	if sound := slices.DeleteFunc(slices.Clone(shards), v.isSuspect); len(sound) > 0 {
+		return sound
+	}
+	dead, suspects := v.Fleet.Suspect(shards[0])
+	shards = slices.DeleteFunc(shards, func(i uint32) bool {
+		of, _ := v.Fleet.Suspect(i)
+		return of != dead
+	})
+	parts := min(workers, maxParts)
+	return shards[:min(len(shards), (suspects+parts-1)/parts)]
+}
+
+// keepApart leaves one candidate in an allocation of suspects, and reports whether the call is one.
+func (v *View) keepApart(c *Call, pending map[uint32]pendingAllocation) bool {
+	i, in := c.Shards[0], c.Input
+	if c.cause != Allocation || !v.isSuspect(i) || pending[i].declined || len(in.Candidates) == 0 {
+		return false
+	}
+	workers := make([]sharding.Member, len(in.Candidates))
+	for k, n := range in.Candidates {
+		workers[k] = c.members[n]
+	}
+	in.Candidates = []int{slices.Index(c.members, v.Fleet.Apart(i, workers))}
+	return true
+}
