@@ -147,7 +147,10 @@ func TestQuarantinedShardIsNotHandedToAnotherWorker(t *testing.T) {
 	r.awaitNames(1)
 	r.play(5*time.Minute, func() bool { return !r.record(7).Owner.IsZero() })
 	r.harmed = 0
-	r.workers[len(r.workers)-1].leave()
+	isSpare := func(w *testWorker) bool { return w.call.Member("t") == r.record(7).Owner }
+	r.workers[slices.IndexFunc(r.workers, isSpare)].leave()
+	r.run(time.Second)
+	clear(r.diesAt)
 	r.play(3*time.Minute, nil)
 	assert.Zero(t, r.harmed)
 	assert.Contains(t, r.m.Obstacles("t", 7).Blocked, "start one")
@@ -230,7 +233,7 @@ func TestKilledWorkersAccuseNoShard(t *testing.T) {
 			r := newDeathRig(t, uint32(size[0]), size[1])
 			story(r, slices.Clone(r.workers))
 			r.lifetime = 0
-			r.play(80*time.Second, nil)
+			r.play(2*time.Minute, nil)
 			assert.Empty(t, r.named(), "%s, with shards and workers %v", name, size)
 			assert.Equal(t, size[0], r.running(), "%s, with shards and workers %v", name, size)
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -47,8 +48,9 @@ const (
 
 // deaths describes the owners of a shard that have died in a row.
 type deaths struct {
-	count int
-	first uint64 // the log index at the first one
+	count  int
+	sudden int    // the latest of them that have died within a lease of getting the shard
+	first  uint64 // the log index at the first one
 
 	// These describe the latest one.
 	at       sharding.Instant
@@ -61,6 +63,9 @@ type deaths struct {
 	grantedAt   sharding.Instant // to the present owner
 	quarantines int              // deaths since the quarantine began, including the one that caused it
 }
+
+// rank orders the shards of a dead worker. It has a limit, because a sound shard may have met several deadly ones.
+func (d *deaths) rank() int { return min(d.count, quarantineAfter) }
 
 // proof returns how long the shard has to run to be sound again.
 func (d *deaths) proof(lease time.Duration) time.Duration {
@@ -134,41 +139,47 @@ func (f *Fleet) countDeath(now sharding.Instant, s *session, held []uint32) {
 		d := cmp.Or(f.shards.deaths[i], &deaths{first: f.t.Cluster().Index(), grantedAt: s.calledAt})
 		d.count++
 		d.at, d.worker, d.survived = now, s.member, max(s.calledAt.Sub(d.grantedAt), 0)
-		f.shards.deaths[i] = d
-		if d.count > highest {
-			highest, suspects = d.count, 0
+		d.sudden++
+		if d.survived >= s.lease {
+			d.sudden = 0
 		}
-		if d.count == highest {
+		f.shards.deaths[i] = d
+		if d.rank() > highest {
+			highest, suspects = d.rank(), 0
+		}
+		if d.rank() == highest {
 			suspects++
 		}
 	}
 	older, newer, outlived := f.compareWithSurvivors(s)
-	for k, i := range held {
+	for _, i := range held {
 		d := f.shards.deaths[i]
-		wasOnly, isNew, sudden := d.suspects == 1, s.index > d.first, d.survived < s.lease
+		wasOnly, isNew := d.suspects == 1, s.index > d.first
 		d.suspects, d.delay, d.wasNew = 0, 0, older > 0 && newer == 0 || isNew && older > newer
-		if d.count == highest && d.count >= suspectAfter {
+		if d.rank() == highest && d.count >= suspectAfter {
 			d.suspects = suspects
 		}
 		worked := s.health.worked && d.grantedAt.Sub(s.health.workedAt) > s.lease // before it got this shard
 		switch {
 		case d.quarantines > 0,
-			d.count >= quarantineAfter && wasOnly && d.suspects == 1 && (outlived || sudden && worked):
+			d.count >= quarantineAfter && wasOnly && d.suspects == 1 && (outlived || d.sudden > suspectAfter && worked):
 			d.delay = min(minQuarantine<<min(d.quarantines, 10), maxQuarantine)
 			d.quarantines++
 			f.shards.unannounced = append(f.shards.unannounced, i)
-		case d.count <= suspectAfter || outlived || !isNew || !sudden:
-		case d.suspects == 1:
-			d.delay = partLeases * s.lease
+		case d.sudden <= suspectAfter || outlived || !isNew:
 		default:
-			d.delay = time.Duration((k+d.count)%retryParts) * partLeases * s.lease
+			part := scheduler.Mix(uint64(i)^s.index<<32) % retryParts
+			if d.suspects == 1 { // the next worker has to run the others first
+				part++
+			}
+			d.delay = time.Duration(part) * partLeases * s.lease
 		}
 		f.shards.setDeaths(i, d)
 	}
 }
 
-// compareWithSurvivors counts those that are older and newer than a dead worker, and reports whether one has lived for
-// longer.
+// compareWithSurvivors counts those that are older and newer than a dead worker, and reports whether one has run shards
+// meanwhile, and lived for longer.
 func (f *Fleet) compareWithSurvivors(dead *session) (older, newer int, outlived bool) {
 	for _, s := range f.sessions { // unordered: only counts
 		switch {
@@ -179,7 +190,8 @@ func (f *Fleet) compareWithSurvivors(dead *session) (older, newer int, outlived 
 		default:
 			newer++
 		}
-		outlived = outlived || s.calledAt.Sub(s.since) > dead.calledAt.Sub(dead.since)+dead.lease/2
+		worked := s.health.worked && s.health.workedAt <= dead.calledAt || f.t.NumShards() == 1
+		outlived = outlived || worked && s.calledAt.Sub(s.since) > dead.calledAt.Sub(dead.since)+dead.lease/2
 	}
 	return older, newer, outlived
 }
@@ -218,11 +230,12 @@ func (f *Fleet) Suspect(i uint32) (of sharding.Member, suspects int) {
 	return sharding.Member{}, 0
 }
 
-// Apart chooses a worker for a suspect, among at least one: that with the fewest suspects of the same death.
+// Apart chooses a worker for a suspect, among at least one: that with the fewest suspects of the same death, or
+// near a quarantine.
 func (f *Fleet) Apart(i uint32, workers []sharding.Member) sharding.Member {
 	d, has := f.shards.deaths[i], map[uint32]int{}
 	for k, other := range f.shards.deaths {
-		if other != nil && other.suspects > 0 && other.worker == d.worker {
+		if other != nil && other.suspects > 0 && (other.worker == d.worker || other.count >= quarantineAfter-1) {
 			has[f.t.Owner(uint32(k))]++
 		}
 	}
