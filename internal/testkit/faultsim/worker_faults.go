@@ -20,7 +20,7 @@ const (
 )
 
 // workerCounts shows what a run has covered.
-type workerCounts struct{ changes, fenced, failed, replaced, resized int }
+type workerCounts struct{ changes, fenced, failed, replaced, resized, quarantined, outages int }
 
 // hold is a start of a shard.
 type hold struct {
@@ -73,7 +73,7 @@ func (w *world) disturbWorkers() {
 	}
 	k, lasts := x.all[w.rng.IntN(len(x.all))], w.upTo(2*w.workerLease())
 	until, shard := w.now+int64(lasts), sharding.ShardID(w.rng.IntN(8))
-	kind := w.rng.IntN(27)
+	kind := w.rng.IntN(29)
 	w.logf("FAULT", nil, "kind %d of worker %v, for %v", kind, k.member, lasts)
 	switch kind {
 	case 0:
@@ -123,6 +123,13 @@ func (w *world) disturbWorkers() {
 		if w.now+int64(5*time.Second) < int64(faultsTill) {
 			w.isolate(w.leaderNode(), 5*time.Second, true, true)
 		}
+	case 24:
+		w.poison(uint32(shard), min(until+int64(2*lasts), int64(faultsTill)))
+	case 25:
+		w.failAllChecks(outageSpread + lasts)
+		for _, other := range x.all {
+			other.brokenUntil = w.now + int64(lasts/8)
+		}
 	default:
 		w.ask(coordinator.MoveShard{Type: workerType, Shard: shard, To: k.member.Node}, nil)
 	}
@@ -148,9 +155,11 @@ func (w *world) followWorkers(s *metadata.State) {
 		if r.State == protocol.Fenced {
 			x.counts.fenced++
 		}
-		if e, _ := s.Explain(workerType, r.Shard); r.Owner.IsZero() && e.Decision.Cause == protocol.CauseFailed {
+		e, _ := s.Explain(workerType, r.Shard)
+		if r.Owner.IsZero() && e.Decision.Cause == protocol.CauseFailed {
 			x.counts.failed++
 		}
+		w.judgeLastFault(e)
 	}
 	w.judgeHolds()
 }
@@ -194,6 +203,9 @@ func (w *world) awaitsWorkers() bool {
 	if !w.opts.workers {
 		return false
 	}
+	if x.last.began {
+		return w.awaitsLastFault()
+	}
 	if x.settleBy == 0 {
 		x.settleBy = w.now + int64(workersSettle)
 	}
@@ -202,7 +214,7 @@ func (w *world) awaitsWorkers() bool {
 		held += len(k.holder.Holds(k.now()))
 	}
 	if held == len(x.owners) && held > 0 {
-		return false
+		return w.awaitsLastFault()
 	}
 	// The requests that should have ended these may have been lost.
 	w.ask(coordinator.SetRule{Body: protocol.SetRule{Type: workerType, Rule: protocol.RuleRequire}}, nil)

@@ -15,7 +15,7 @@ import (
 
 // With Options.workers the cluster also has a worker type. Each worker runs the library's own
 // state machine, on a clock of its own. Its calls are lost, delayed and repeated on their way through a node to the
-// leader. worker_faults.go has its faults, and checks I38 to I40.
+// leader. worker_faults.go has its faults, and checks I38 to I40. worker_last_fault.go checks I43 and I44.
 
 const workerType sharding.TypeName = "poller"
 
@@ -29,6 +29,10 @@ type worldWorkers struct {
 	lastHold map[uint32]hold        // by shard
 	settleBy int64                  // see awaitsWorkers
 	counts   workerCounts
+
+	deadly      uint32 // see poison
+	deadlyUntil int64
+	last        lastFault
 }
 
 // worker is one process.
@@ -134,6 +138,7 @@ func (k *worker) execute(c holder.Command) {
 	case holder.Start:
 		w.judgeStart(k, c)
 		k.shards[c.Grant] = false
+		k.dieOf(c.Grant.Shard())
 		if w.now < k.brokenUntil {
 			k.end(0, c.Grant, errStart)
 		} else {

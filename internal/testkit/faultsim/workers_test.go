@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/droverhq/drover/internal/placement/fleet"
 )
 
 var simWorkers = flag.Bool("sim.workers", false, "with sim.seed: the cluster also has a worker type")
@@ -15,7 +17,8 @@ func withWorkers(seed uint64) Options {
 	return Options{Seed: seed, workers: true, MapPart: []int{0, 0, 3}[seed%3]}
 }
 
-// TestWorkers runs the library's state machine against the coordinator, under the faults of both (I38 to I40).
+// TestWorkers runs the library's state machine against the coordinator, under the faults of both (I38 to I40,
+// I43, I44).
 func TestWorkers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs many seeds")
@@ -30,7 +33,7 @@ func TestWorkers(t *testing.T) {
 		c := r.workers
 		all = workerCounts{
 			all.changes + c.changes, all.fenced + c.fenced, all.failed + c.failed, all.replaced + c.replaced,
-			all.resized + c.resized,
+			all.resized + c.resized, all.quarantined + c.quarantined, all.outages + c.outages,
 		}
 		if r.Violation != nil && !t.Failed() {
 			t.Error(report(o, r))
@@ -42,6 +45,7 @@ func TestWorkers(t *testing.T) {
 	t.Logf("%+v", all)
 	if *simSeeds >= 50 {
 		assert.Positive(t, min(all.changes, all.fenced, all.failed, all.replaced, all.resized), "coverage")
+		assert.Positive(t, min(all.quarantined, all.outages), "coverage")
 	}
 }
 
@@ -75,5 +79,22 @@ func TestWorkerMutations(t *testing.T) {
 			}
 			t.Error("no seed notices")
 		})
+	}
+}
+
+// TestWorkerFaultMutations takes out the leader's answer to a deadly shard and to a shared outage.
+func TestWorkerFaultMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
+	for invariant, off := range map[string]fleet.Mutations{"I43": {Deaths: true}, "I44": {Shared: true}} {
+		noticed := false
+		for seed := uint64(1); seed <= 100 && !noticed; seed += 2 {
+			o := withWorkers(seed)
+			o.Coordinator.Workers = off
+			v := Run(o).Violation
+			noticed = v != nil && v.Invariant == invariant
+		}
+		assert.True(t, noticed, invariant)
 	}
 }
