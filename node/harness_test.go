@@ -143,6 +143,7 @@ type fleet struct {
 	network                           *memnet.Network // nil: one without faults
 	builtinName                       func([32]byte) (string, bool)
 	wall                              func(machine string) time.Time // nil: the true time
+	beforeSync                        func(machine string)           // may be nil
 
 	mu     sync.Mutex
 	nodes  map[string]*member
@@ -342,6 +343,9 @@ func (f *fleet) platform(machine string) *platform {
 	}
 	if f.wall != nil {
 		p.wall = func() time.Time { return f.wall(machine) }
+	}
+	if f.beforeSync != nil {
+		p.beforeSync = func() { f.beforeSync(machine) }
 	}
 	if f.network != nil {
 		p.network = f.network.Host(machine)

@@ -45,7 +45,9 @@ func (f *fleet) withPoller(name string) *Config {
 type poller struct {
 	http.RoundTripper
 	stop             func()
-	sick, cut, fails atomic.Bool // fails: the next shard that starts
+	sick, cut, fails atomic.Bool  // fails: the next shard that starts
+	fragile          atomic.Bool  // shard 7 cuts it off
+	stopped          atomic.Int32 // handlers
 }
 
 func (p *poller) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -65,7 +67,11 @@ func (f *fleet) startPoller(name, zone string) *poller {
 				return errors.New("no \x1b[2Jtarget")
 			}
 			s.SetLoad("cost", 10)
+			if s.ID() == 7 && p.fragile.Load() {
+				p.cut.Store(true)
+			}
 			<-ctx.Done()
+			p.stopped.Add(1)
 			return nil
 		},
 		Health: func(context.Context) error {

@@ -112,7 +112,7 @@ func TestDeadlyShardIsNamedWithinFiveDeathsAndThenHarmsNoOther(t *testing.T) {
 			r.deaths, r.harmed = 0, 0
 			r.play(8*time.Minute, nil)
 			assert.Zero(t, r.harmed)
-			assert.LessOrEqual(t, r.deaths, 3, "after 1, 2 and 4 minutes")
+			assert.LessOrEqual(t, r.deaths, 4, "after 10 s, and 1, 2 and 4 minutes")
 			assert.Equal(t, c.restarts, r.deaths > 0, "it is tried only on new processes")
 			assert.GreaterOrEqual(t, r.running(), 999)
 		})
@@ -196,6 +196,16 @@ func TestKilledWorkersAccuseNoShard(t *testing.T) {
 			for _, w := range old {
 				r.kill(w)
 				r.play(12*time.Second, nil)
+			}
+		},
+		"random faults": func(r *deathRig, old []*testWorker) {
+			rng := rand.New(rand.NewPCG(3, 4))
+			for k := 0; k < 40 && len(old) > 4; k++ {
+				live := slices.DeleteFunc(slices.Clone(r.workers), func(w *testWorker) bool { return w.silent })
+				for _, victim := range rng.Perm(len(live))[:2] {
+					r.kill(live[victim])
+				}
+				r.play(15*time.Second, nil)
 			}
 		},
 		"a scale-in": func(r *deathRig, old []*testWorker) {

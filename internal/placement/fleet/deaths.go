@@ -23,7 +23,7 @@ import (
 //
 // Workers also die for other reasons, and no shard must be blamed for those:
 //
-//   - A lost zone counts once.
+//   - A lost zone counts once. While many workers die, a shard meets many by chance, so it takes more deaths.
 //   - A deploy kills old workers, and a scale-in or a bad machine new ones. So a single suspect goes to the newest
 //     worker after an old one has died, and to the oldest after a new one. Only a shard kills both.
 //   - A bad release kills all workers after about the same time. So a quarantine needs a worker that has lived longer,
@@ -37,9 +37,12 @@ import (
 const (
 	suspectAfter    = 2 // deaths
 	quarantineAfter = 5
+	amidOthersAfter = 8 // replaces quarantineAfter while other workers die too
 	// deathMemory is the longest that a shard has to run to be sound again.
 	deathMemory = 10 * time.Minute
-	// The time between the starts of a quarantined shard doubles between these bounds.
+	// A quarantined shard first starts after firstTrial, so that a mistake costs little. Then the time between its
+	// starts doubles between the two bounds.
+	firstTrial    = 10 * time.Second
 	minQuarantine = time.Minute
 	maxQuarantine = 16 * time.Minute
 	// partLeases is the time between parts that start in turn: enough to prove one sound, or to see its worker expire.
@@ -160,12 +163,14 @@ func (f *Fleet) countDeath(now sharding.Instant, s *session, held []uint32) {
 			d.suspects = suspects
 		}
 		worked := s.health.worked && d.grantedAt.Sub(s.health.workedAt) > s.lease // before it got this shard
+		amidOthers := older+newer < len(f.sessions)-1 || f.expiredAt > d.grantedAt
+		enough := d.count >= amidOthersAfter || d.count >= quarantineAfter && !amidOthers
 		switch {
-		case d.quarantines > 0,
-			d.count >= quarantineAfter && wasOnly && d.suspects == 1 && (outlived || d.sudden > suspectAfter && worked):
-			d.delay = min(minQuarantine<<min(d.quarantines, 10), maxQuarantine)
+		case d.quarantines > 0:
+			d.delay = min(minQuarantine<<min(d.quarantines-1, 10), maxQuarantine)
 			d.quarantines++
-			f.shards.unannounced = append(f.shards.unannounced, i)
+		case enough && wasOnly && d.suspects == 1 && (outlived || d.sudden > suspectAfter && worked):
+			d.delay, d.quarantines = firstTrial, 1
 		case d.sudden <= suspectAfter || outlived || !isNew:
 		default:
 			part := scheduler.Mix(uint64(i)^s.index<<32) % retryParts
@@ -174,8 +179,12 @@ func (f *Fleet) countDeath(now sharding.Instant, s *session, held []uint32) {
 			}
 			d.delay = time.Duration(part) * partLeases * s.lease
 		}
+		if d.quarantines > 0 {
+			f.shards.unannounced = append(f.shards.unannounced, i)
+		}
 		f.shards.setDeaths(i, d)
 	}
+	f.expiredAt = now
 }
 
 // compareWithSurvivors counts those that are older and newer than a dead worker, and reports whether one has run shards

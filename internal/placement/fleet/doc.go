@@ -23,4 +23,9 @@
 //
 // A stop or a start that takes too long fences the shard. Timeouts are checked with the owner's calls, because a
 // worker that makes none expires.
+//
+// # How little a fault harms
+//
+// None of this affects safety: deaths.go finds a shard that kills its workers, shards.go separates those that fail
+// together, health.go and shared.go judge workers, and starts.go paces starts.
 package fleet

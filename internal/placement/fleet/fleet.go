@@ -53,6 +53,7 @@ type Fleet struct {
 	suspect      bool             // as of the last review
 	changed      bool             // see TakeChanged
 	shared       sharedFault
+	expiredAt    sharding.Instant // when a worker last did
 	emptyAt      sharding.Instant // the tokens for starts that have accrued until then are spent
 
 	pausedUntil sharding.Instant // no shard starts before; see restore.go

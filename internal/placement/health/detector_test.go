@@ -56,6 +56,7 @@ type rig struct {
 	*Detector
 	names      []string
 	at         sharding.Instant
+	late       bool              // the leader commits too slowly
 	successors []sharding.Member // of the first offer that names any
 }
 
@@ -78,7 +79,7 @@ func (r *rig) run(w world, d time.Duration) string {
 			}
 		}
 		r.Evaluate(r.at, members)
-		if y := r.Yields(func(sharding.Member) bool { return true }, false); y != nil && r.successors == nil {
+		if y := r.Yields(func(sharding.Member) bool { return true }, r.late); y != nil && r.successors == nil {
 			r.successors = y.To
 		}
 	}
@@ -180,6 +181,19 @@ func TestIsolatedLeaderYieldsUnlessAllAreIsolated(t *testing.T) {
 	}
 	assert.NotNil(t, yields("a"), "the leases of the others have expired")
 	assert.Nil(t, yields("a", "b", "c"), "only probes fail")
+}
+
+func TestLeaderWhoseCommitsAreLateYieldsBeforeItsSlowDiskIsConfirmed(t *testing.T) {
+	successors := func(late bool, slow string) []sharding.Member {
+		r := newRig("abcde")
+		r.run(world{}, warmUp)
+		r.late = late
+		assert.Empty(t, r.run(world{slow: slow}, time.Second))
+		return r.successors
+	}
+	assert.Equal(t, []sharding.Member{member("c"), member("d"), member("e")}, successors(true, "ab"))
+	assert.Empty(t, successors(false, "a"))
+	assert.Empty(t, successors(true, "b"), "another leader would commit no faster")
 }
 
 func TestRetransmissionsAreNoPartition(t *testing.T) {

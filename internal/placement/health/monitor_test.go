@@ -100,6 +100,24 @@ func TestPauseBlamesNeitherPeersNorDisk(t *testing.T) {
 	assert.Equal(t, &protocol.HealthReport{Links: []protocol.LinkReport{{Peer: b}}}, r)
 }
 
+func TestStalledSyncIsReportedAtOnce(t *testing.T) {
+	m, now := NewMonitor(member("a"), Mutations{}), sharding.Instant(time.Hour)
+	sync := func(ticks int) *protocol.HealthReport {
+		m.SyncBegan(now)
+		for range ticks {
+			now = now.Add(Interval)
+			m.Tick(now, Input{})
+		}
+		m.SyncEnded(now)
+		return m.Tick(now, Input{}).Report
+	}
+	for range syncSamples {
+		sync(0)
+	}
+	assert.EqualValues(t, 750_000, sync(3).SyncMicros)
+	assert.EqualValues(t, 1, sync(0).SyncMicros)
+}
+
 func TestLargeClusterProbesNeighborsAndBrokenLinks(t *testing.T) {
 	var all []sharding.Member
 	for i := range 1000 {

@@ -209,17 +209,17 @@ func (w *world) awaitsWorkers() bool {
 	if x.settleBy == 0 {
 		x.settleBy = w.now + int64(workersSettle)
 	}
+	// The requests that should have ended these may have been lost.
+	w.ask(coordinator.SetRule{Body: protocol.SetRule{Type: workerType, Rule: protocol.RuleRequire}}, nil)
+	for _, k := range x.all {
+		w.ask(coordinator.DrainType{Node: k.member.Node, Type: workerType}, nil)
+	}
 	held := 0
 	for _, k := range x.all {
 		held += len(k.holder.Holds(k.now()))
 	}
 	if held == len(x.owners) && held > 0 {
 		return w.awaitsLastFault()
-	}
-	// The requests that should have ended these may have been lost.
-	w.ask(coordinator.SetRule{Body: protocol.SetRule{Type: workerType, Rule: protocol.RuleRequire}}, nil)
-	for _, k := range x.all {
-		w.ask(coordinator.DrainType{Node: k.member.Node, Type: workerType}, nil)
 	}
 	if w.now > x.settleBy {
 		w.fail("I40", "%d workers hold %d of %d shards: %v", len(x.all), held, len(x.owners), x.owners)
