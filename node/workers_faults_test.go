@@ -14,7 +14,8 @@ import (
 
 // The leader yields before the leases of workers expire, although its disk is not slow enough to count as hung.
 func TestSlowDiskOfTheLeaderStopsNoWorker(t *testing.T) {
-	for _, latency := range []time.Duration{700 * time.Millisecond, 1300 * time.Millisecond, 2 * time.Second} {
+	for _, ms := range []time.Duration{700, 1300, 2000, 2800} {
+		latency := ms * time.Millisecond
 		bubble.Run(t, latency.String(), func(t *testing.T) {
 			var slow atomic.Value
 			f := newFleetWithBuiltins(t)

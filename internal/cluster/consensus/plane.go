@@ -91,6 +91,7 @@ type Plane struct {
 	snaps       *snapshots
 	faults      *faults
 	raft        *raft.Raft
+	transport   addressed
 	inbox       *queue.Queue[item]
 	out         *queue.Queue[*protocol.Entry]
 	ctx         context.Context
@@ -214,6 +215,7 @@ func Open(cfg Config) (*Plane, error) {
 		MaxRPCsInFlight: inFlight, Timeout: maxVoteTime, Logger: logger}), appendRetrier{p.ctx, p.replicates},
 		candidacy{p.faults, abstainFor * cfg.Heartbeat}, &p.resignation, &p.election, &p.inbound, &p.transfers,
 		&p.confirmations, rc.LocalID, p.awaitCommit}
+	p.transport = trans
 	// The owner must run before raft does: raft restores the snapshot and applies the log through it.
 	p.wg.Add(1)
 	go p.own()

@@ -329,6 +329,7 @@ type (
 		To       []sharding.Incarnation // empty: any voter
 		Why      string
 		Optional bool // only if To has a majority of the voters
+		Urgent   bool // its disk delays commits so much that workers are about to lose their leases
 	}
 	// Answer ends a Requested. Err "" is success.
 	Answer struct {

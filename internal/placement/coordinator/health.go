@@ -60,7 +60,7 @@ func (m *Machine) yieldLeadership() {
 	if y == nil {
 		return
 	}
-	transfer := TransferLeadership{Why: y.Why, Optional: y.Slow}
+	transfer := TransferLeadership{Why: y.Why, Optional: y.Slow, Urgent: y.Slow && m.roundsAreLate()}
 	for _, who := range y.To {
 		transfer.To = append(transfer.To, server(who))
 	}
