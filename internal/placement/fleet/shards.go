@@ -188,8 +188,8 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 	}
 }
 
-// noteFailure counts a failure against a shard. It also counts against the worker, unless the shard has lately failed on
-// another one.
+// noteFailure counts a failure against a shard. It also counts against the worker, unless the shard has lately failed
+// on another one.
 func (f *Fleet) noteFailure(now sharding.Instant, s *session, c *workerapi.Call, i uint32, reason string) {
 	last := f.shards.failures[i]
 	if last.epoch == f.t.Epoch(i) {
