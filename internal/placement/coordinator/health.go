@@ -56,11 +56,11 @@ func (m *Machine) yieldLeadership() {
 		}
 		return sharding.Incarnation{}
 	}
-	y := m.health.Yields(func(who sharding.Member) bool { return !server(who).IsZero() })
+	y := m.health.Yields(func(who sharding.Member) bool { return !server(who).IsZero() }, m.roundsAreLate())
 	if y == nil {
 		return
 	}
-	transfer := TransferLeadership{Why: y.Why, Optional: y.Slow}
+	transfer := TransferLeadership{Why: y.Why, Optional: y.Slow, Urgent: y.Slow && m.roundsAreLate()}
 	for _, who := range y.To {
 		transfer.To = append(transfer.To, server(who))
 	}
