@@ -279,8 +279,8 @@ func (t *search) choose(from, reserved int, floor int64, best choice) choice {
 			continue
 		}
 		size, now := t.selectShard(*link), cost{breach: t.breach(*link, from)}
-		if t.scarce && t.moves[*link] > 1 && now.breach == 0 && here.priority.load < unevenLevel {
-			continue
+		if t.scarce && t.moves[*link] > 1 && now.breach == 0 && size < 2*margin*here.share[0] {
+			continue // it is too small to be worth a third move
 		}
 		tiny := true // it is so small in every load that all such shards together are within the tolerance
 		for r := range t.loads {

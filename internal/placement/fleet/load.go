@@ -65,6 +65,13 @@ func (f *Fleet) holdLoad(now sharding.Instant, i uint32) {
 	}
 }
 
+// ForgetLoad starts the averages of a shard anew.
+func (f *Fleet) ForgetLoad(i uint32) {
+	for _, levels := range f.shards.metrics { // unordered: each is changed alone
+		levels[i] = level{}
+	}
+}
+
 // enterLoad adds the samples of a call, and gives the worker's averages to the table that strategies see.
 func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workerapi.Call) {
 	if s.loadAt != 0 && now.Sub(s.loadAt) < loadEvery {

@@ -140,6 +140,9 @@ func (s *Scheduler) retryOversized(i uint32, p *pendingAllocation) {
 		p.forgetAt = now.Add(oversizedWait)
 	case now >= p.forgetAt:
 		s.view.ForgetMetrics(i)
+		if s.view.Fleet != nil {
+			s.view.Fleet.ForgetLoad(i)
+		}
 	}
 }
 

@@ -26,6 +26,7 @@ type Fleet interface {
 	FailedOn(shard uint32) sharding.NodeID
 	FailedLatelyOn(now sharding.Instant, shard uint32) []sharding.NodeID
 	InTransit() int
+	ForgetLoad(shard uint32)
 
 	StartsAvailable(now sharding.Instant) int
 	ChargeStart(now sharding.Instant)

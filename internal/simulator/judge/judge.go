@@ -391,7 +391,7 @@ func Unplaceable(shards int) string {
 		return ""
 	}
 	return "its rules allow no node for " + count(shards, "shard") + ", so none can get a new owner: check the " +
-		"roles, tags and zones that it requires"
+		"roles, tags and zones that it requires, and its hard limits"
 }
 
 func reasonText(reason string) string {
