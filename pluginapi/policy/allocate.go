@@ -69,6 +69,7 @@ func (t *search) reservedHomes() map[uint32]int {
 		case !r.isBlocked(t.actual) && t.s.IsCandidate(r.to) && t.brokenRules(r.shard, r.to) < required &&
 			!t.isOverHardLimit(r.to):
 			homes[r.shard] = r.to
+		case !r.released && t.s.Owners[r.shard] == none && t.isOverHardLimit(r.to): // more shards have to leave
 		default:
 			t.add(r.shard, r.to, -1)
 			t.at[r.shard] = none

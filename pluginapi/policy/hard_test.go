@@ -120,7 +120,7 @@ func TestNoStartExceedsAHardLimit(t *testing.T) {
 func TestAReservationStopsNoShard(t *testing.T) {
 	m := newModel(hardLimit(1000), 1, []uint32{0, none, none}, metricX([]uint32{450, 700, 2000}))
 	m.s.Memo = (&memo{reservations: []reservation{{shard: 1, awaits: 2}}}).encode(m.s)
-	require.True(t, m.settle(50))
+	require.True(t, m.settle(200))
 	assert.Zero(t, m.moves)
 }
 
@@ -161,4 +161,18 @@ func TestASoftLimitDoesNotHideTheHosts(t *testing.T) {
 	m.s.MaxShards = 1
 	require.True(t, m.settle(50))
 	assert.Equal(t, []uint32{1, 0}, m.s.Owners)
+}
+
+func TestSeveralShardsMakeRoomForALargeOne(t *testing.T) {
+	for _, nodes := range []int{2, 10} {
+		sizes := append(times(4*nodes, 100), 850)
+		m := newModel(hardLimit(1000), nodes, append(inTurn(nodes, 4*nodes), none), metricX(sizes))
+		m.slowest = 2
+		require.True(t, m.settle(100))
+		assert.NotContains(t, m.s.Owners, none)
+		assert.Zero(t, m.released)
+	}
+	m := newModel(hardLimit(1000), 2, append(inTurn(2, 14), none), metricX(append(times(14, 100), 850)))
+	require.True(t, m.settle(100))
+	assert.Zero(t, m.moves, "there is no room for those that would have to leave")
 }

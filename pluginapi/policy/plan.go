@@ -18,7 +18,7 @@ func (t *search) plan(limits pluginapi.MoveLimits) pluginapi.Plan {
 	t.steps -= kept
 	more := t.rebalance(limits)
 	t.steps, t.memo.pairsFirst = t.steps+kept, false
-	if len(more) == 0 && len(t.limits) > 0 && len(moves) < most {
+	if len(more) == 0 && t.needsPairs() && len(moves) < most {
 		starved := t.steps < all*3/4
 		more = t.findPairs(most - len(moves))
 		t.memo.pairsFirst = kept == 0 && starved || kept > 0 && len(t.memo.reservations) > 0
@@ -28,11 +28,13 @@ func (t *search) plan(limits pluginapi.MoveLimits) pluginapi.Plan {
 	return pluginapi.Plan{Moves: moves, Memo: t.memo.encode(t.s)}
 }
 
-// remember notes which shards a plan moves, and whether the placement has settled. Only limits need pairs, and only
-// measured loads have noise.
+// needsPairs reports whether some term can block a single move that would help.
+func (t *search) needsPairs() bool { return len(t.limits) > 0 || len(t.spreads) > 0 && t.measured }
+
+// remember notes which shards a plan moves, and whether the placement has settled. Only measured loads have noise.
 func (t *search) remember(moves []pluginapi.Move) {
 	m, isMeasured := &t.memo, func(c column) bool { return c.measured }
-	if len(t.limits) == 0 || !t.measured && !slices.ContainsFunc(t.limits, isMeasured) {
+	if !t.needsPairs() || !t.measured && !slices.ContainsFunc(t.limits, isMeasured) {
 		m.quietCalls, m.moved = 0, nil
 		return
 	}

@@ -66,8 +66,8 @@ type Limit struct {
 	Hard bool
 }
 
-// Spread divides each group of shards over some failure domains, such as zones, racks or nodes. A domain gets at most
-// its even part of a group, rounded up.
+// Spread divides each group of shards over some failure domains, such as zones, racks or nodes. The domains' parts of a
+// group differ by at most one.
 type Spread struct {
 	Group  func(shard uint32) uint32      // any number; by default, all shards are one group
 	By     func(n *pluginapi.Node) string // the domain; by default, the node's name

@@ -122,8 +122,6 @@ func (t *search) secondMoves(most int) (moves []pluginapi.Move) {
 		switch {
 		case t.loads[0].share[r.to] == 0: // it is no candidate
 			return true
-		case t.s.Owners[r.shard] == none && !r.isBlocked(t.actual) && t.worstLimit(r.to) >= 0: // the room is gone
-			return true
 		case r.isBlocked(t.actual) || t.s.Owners[r.shard] == none || activity[r.shard] != 0 || len(moves) == most:
 		case t.breach(r.shard, r.to) >= overLimit: // the figures or the node have changed
 			return true

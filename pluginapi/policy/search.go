@@ -36,7 +36,7 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 		}
 	}
 	t.listMovable()
-	if len(t.limits) > 0 {
+	if t.needsPairs() {
 		t.countMoves()
 	}
 	t.exhausted, t.everBroken = slices.Repeat([]uint32{none}, len(t.first)), slices.Clone(t.broken)
@@ -99,11 +99,15 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 func (t *search) stopExcess(n int, moves []pluginapi.Move, most int) []pluginapi.Move {
 	for r := 0; t.s.Stoppable && !t.unknown[n] && r < len(t.limits); r++ {
 		c := &t.limits[r]
-		if c.bit&t.hard == 0 || c.ofHost || c.fill(n) <= 1+t.margin(c.measured) || t.isOverstated(n) {
+		if c.bit&t.hard == 0 || c.ofHost || c.used[n] <= c.most[n] {
 			continue
 		}
-		for len(moves) < most && c.used[n] > c.most[n] && t.steps > 0 {
-			link := t.smallestRelief(c, n)
+		absent := t.absent(c, n)
+		if float64(c.used[n]-absent) <= float64(c.most[n])*(1+t.margin(c.measured)) {
+			continue
+		}
+		for len(moves) < most && c.used[n]-absent > c.most[n] && t.steps > 0 {
+			link := t.smallestRelief(c, n, c.used[n]-absent-c.most[n])
 			if link == nil {
 				break
 			}
@@ -116,19 +120,22 @@ func (t *search) stopExcess(n int, moves []pluginapi.Move, most int) []pluginapi
 	return moves
 }
 
-// isOverstated reports whether a node counts a shard that is stopping, or one that only has a reservation there.
-func (t *search) isOverstated(n int) bool {
+// absent returns what a node counts of a limit for shards that are stopping, or that only have a reservation there.
+func (t *search) absent(c *column, n int) (amount int64) {
 	t.steps -= len(t.s.Busy) / sizesPerStep
-	reserved := t.s.Busy[:len(t.s.Busy)-len(t.actual.Busy)]
-	return slices.ContainsFunc(reserved, func(b pluginapi.Busy) bool { return b.Target == n }) ||
-		slices.ContainsFunc(t.s.Busy, func(b pluginapi.Busy) bool {
-			return b.Target == pluginapi.NoTarget && t.at[b.Shard] == uint32(n)
-		})
+	reservations := len(t.s.Busy) - len(t.actual.Busy)
+	for k, b := range t.s.Busy {
+		if k < reservations && b.Target == n || b.Target == pluginapi.NoTarget && t.s.Owners[b.Shard] == uint32(n) &&
+			t.at[b.Shard] == uint32(n) {
+			amount += c.of(b.Shard)
+		}
+	}
+	return amount
 }
 
-// smallestRelief returns the link to the smallest shard without which a node is within a limit, or else to its largest.
-func (t *search) smallestRelief(c *column, n int) (best *uint32) {
-	excess, size, seen := c.used[n]-c.most[n], int64(0), 0
+// smallestRelief returns the link to the smallest shard of a node that covers an excess, or else to its largest.
+func (t *search) smallestRelief(c *column, n int, excess int64) (best *uint32) {
+	size, seen := int64(0), 0
 	for link := &t.first[n]; *link != none && seen < mostShards; link, seen = &t.next[*link], seen+1 {
 		if amount := c.of(*link); size < excess && amount > size || amount >= excess && amount < size {
 			best, size = link, amount

@@ -47,30 +47,50 @@ type spread struct {
 	domain       []uint32 // by node
 	group        []uint32 // by shard; 0 unless it counts
 	most         []uint32 // by group, its even part for a domain, rounded up
+	spare        []int32  // by group, how many more domains may have that part, or unbounded; nil if all are
 	counts       counters // by group and domain
 	uneven       []bool   // by group, whether some domain had more at first; nil if none had
 	unevenGroups int
 }
 
+// unbounded is a spare that no group can use up.
+const unbounded = 1 << 30
+
+// spreadBits returns the bits of all spreads in a breach.
+func (t *state) spreadBits() uint32 { return overLimit - overLimit>>len(t.spreads) }
+
 func cell(group, domain uint32) uint64 { return uint64(group)<<16 | uint64(domain) }
 
-// isFull reports whether a domain has its part of a shard's group without that shard, which is on the node at.
+func (d *spread) count(group, domain uint32) uint32 {
+	return uint32(d.counts[d.counts.find(cell(group, domain))] & countMask)
+}
+
+// isFull reports whether a domain has its part of a shard's group without that shard, which is on the node at. The
+// part is rounded up only for as many domains as the division leaves over, so that none stays short.
 func (d *spread) isFull(shard, at, domain uint32) bool {
 	group := d.group[shard]
 	if group == 0 || domain == 0 {
 		return false
 	}
-	count := uint32(d.counts[d.counts.find(cell(group, domain))] & countMask)
+	count, most := uint32(d.counts[d.counts.find(cell(group, domain))]&countMask), d.most[group]
 	if at != none && d.domain[at] == domain {
-		return count > d.most[group]
+		count--
 	}
-	return count >= d.most[group]
+	if count+1 != most || d.spare == nil || d.spare[group] > 0 {
+		return count >= most
+	}
+	return d.spare[group] < 0 || at == none || d.count(group, d.domain[at]) != most
 }
 
 // add counts a shard on a node, or with a sign of -1 takes it away.
 func (d *spread) add(shard uint32, n int, sign int64) {
-	if d.group[shard] != 0 {
-		d.counts.add(cell(d.group[shard], d.domain[n]), sign)
+	group := d.group[shard]
+	if group == 0 {
+		return
+	}
+	count := d.counts[d.counts.add(cell(group, d.domain[n]), sign)] & countMask
+	if d.spare != nil && uint32(count)+uint32(bit(sign < 0)) == d.most[group] {
+		d.spare[group] -= int32(sign)
 	}
 }
 
@@ -186,12 +206,19 @@ func (t *state) divideGroups(d *spread, domains int) {
 			parts = partsOf(own[group])
 		}
 		most[group] = max((size+parts-1)/parts, 1)
+		if parts > 2 && size > parts && size%parts != 0 && size%parts != parts-1 { // otherwise most says it all
+			if d.spare == nil {
+				d.spare = slices.Repeat([]int32{unbounded}, len(most))
+			}
+			d.spare[group] = int32(size % parts)
+		}
 	}
 }
 
 //go:noinline
 func (d *spread) countShards(at []uint32) {
 	groups, domain, counts, most, uneven := d.group, d.domain, d.counts, d.most, make([]bool, len(d.most))
+	spare := d.spare
 	for shard, n := range at[:len(groups)] {
 		group := groups[shard]
 		if group == 0 || uint(n) >= uint(len(domain)) {
@@ -201,7 +228,14 @@ func (d *spread) countShards(at []uint32) {
 		i := counts.find(key) // as add, which is not inlined
 		entry := (counts[i] | (key+1)<<countBits) + 1
 		counts[i] = entry
-		if uint32(entry&countMask) > most[group] && !uneven[group] {
+		count := uint32(entry & countMask)
+		if count < most[group] || count == most[group] && spare == nil {
+			continue
+		}
+		if count == most[group] {
+			spare[group]--
+		}
+		if (count > most[group] || spare[group] < 0) && !uneven[group] {
 			uneven[group], d.uneven, d.unevenGroups = true, uneven, d.unevenGroups+1
 		}
 	}

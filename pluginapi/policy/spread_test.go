@@ -144,3 +144,42 @@ func TestShardsOnAFullWorkerCountInItsZone(t *testing.T) {
 	m.s.Candidates = []int{2, 3}
 	assert.Equal(t, []int{3}, newSearch(&m.policy, m.s, 1).allocate([]uint32{1}).Nodes)
 }
+
+func TestNoDomainStaysShort(t *testing.T) {
+	r := rand.New(rand.NewPCG(13, 0))
+	for trial := range 300 {
+		zones, size := 2+r.IntN(5), 1+r.IntN(14)
+		owners := slices.Repeat([]uint32{none}, 10*size)
+		for shard := 0; trial%2 == 0 && shard < len(owners); shard++ {
+			owners[shard] = uint32(r.IntN(2*zones - 1))
+		}
+		m := inZones(Policy{Spread: []Spread{{Group: byEach(uint32(size)), By: Zone}}}, zones, 2*zones-1, owners)
+		require.True(t, m.settle(200), trial)
+		for group := range slices.Chunk(m.s.Owners, size) {
+			counts := make([]int, zones)
+			for _, n := range group {
+				counts[int(n)%zones]++
+			}
+			require.LessOrEqual(t, slices.Max(counts)-slices.Min(counts), 1, trial)
+		}
+	}
+}
+
+func TestHotShardsChangePlacesWithinTheirGroups(t *testing.T) {
+	d, x := Spread{Group: byEach(3), By: Zone}, slices.Repeat([]uint32{900, 100, 100}, 30)
+	m := inZones(Policy{Spread: []Spread{d}, Balance: byX.Balance}, 3, 6, inTurn(6, 90))
+	m.s.Load.Metrics = []pluginapi.ShardMetric{metricX(x)}
+	require.True(t, m.settle(300))
+	in := &instance{CPU: x, cores: slices.Repeat([]uint64{1}, 6)}
+	assert.Less(t, in.busiest(m.s.Owners), 1.2)
+	assert.Equal(t, 1, mostTogether(d, m.s))
+}
+
+func TestASpreadChoosesAmongEquallyOverfullNodes(t *testing.T) {
+	d := Spread{Group: byEach(2), By: Zone}
+	p := Policy{Spread: []Spread{d}, Limit: []Limit{{Of: Shards, Most: Each(1)}}}
+	m := inZones(p, 1, 4, slices.Repeat([]uint32{none}, 6))
+	m.s.Nodes[2].Zone, m.s.Nodes[3].Zone = "other", "other"
+	require.True(t, m.settle(50))
+	assert.Equal(t, 1, mostTogether(d, m.s))
+}

@@ -29,6 +29,9 @@ const overdraft = 32
 // tieBreak scales the balanced loads where a limit is broken, so that they decide only between equally full nodes.
 const tieBreak = 1e-6
 
+// spreadBreak is likewise what a broken spread adds to a fill.
+const spreadBreak = 1e-4
+
 // entry is a node, or the bound of a subtree.
 type entry struct {
 	level, share [maxLoads]float64 // at a level of 1, a node holds its share
@@ -73,7 +76,7 @@ type search struct {
 	exhausted, everBroken []uint32
 	mending               uint32 // if it is not 0, choose tries only to mend these rules
 
-	moves   []uint8 // by shard, how many of the last moves were its own, up to 2; nil without limits
+	moves   []uint8 // by shard, how many of the last moves were its own, up to 2; nil without pairs
 	repeats int     // how many more of those shards may move again
 	scarce  bool    // some node is short of room
 
@@ -350,6 +353,9 @@ func (t *search) cost(i int) cost {
 	}
 	if over == 0 {
 		return c
+	}
+	if t.allocating && c.breach&t.spreadBits() != 0 { // of equally full nodes, one that keeps the spreads
+		fill += spreadBreak
 	}
 	c.breach = withLimits(c.breach, over)
 	if over&(t.peers|t.hard) != 0 {
