@@ -88,13 +88,17 @@ func (t *state) groups() []uint64 {
 // addViolations reports the shards that have terms of their own, and those whose breach another node would lessen.
 func (t *state) addViolations(g *pluginapi.Goal) {
 	steps := baseSteps
+	if len(g.Loads) == 0 { // its terms have cost much fuel already
+		steps /= 4
+	}
 	for shard := range uint32(min(len(t.at), detailed)) {
 		n := t.at[shard]
 		if n == none || t.loads[0].share[n] == 0 {
 			continue
 		}
 		breach := t.breach(shard, int(n))
-		if t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) || t.isSpread(shard) || breach == required {
+		if len(g.Loads) > 0 &&
+			(t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) || t.isSpread(shard) || breach == required) {
 			g.Fixed = append(g.Fixed, shard) // no move is for balance
 		}
 		waits := t.unknown[n] && breach != required
@@ -251,7 +255,7 @@ func (t *state) addUneven(g *pluginapi.Goal) {
 			full[t.tier[n]] = true
 		}
 	}
-	if !slices.Contains(full, true) {
+	if len(g.Loads) == 0 || !slices.Contains(full, true) {
 		return
 	}
 	means := t.meanLevels()

@@ -11,6 +11,8 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
+func only(shard uint32) func(uint32) bool { return func(s uint32) bool { return s == shard } }
+
 func hotAndFull() *instance {
 	in := &instance{Fill: 1, CPU: times(64, 100), Mem: times(64, 1), counted: true}
 	in.cores, in.most = slices.Repeat([]uint64{1}, 8), slices.Repeat([]uint64{8}, 8)
@@ -54,7 +56,7 @@ func TestAPreferenceGetsTheLastPlace(t *testing.T) {
 	is := func(k int) func(*pluginapi.Node) bool { return func(n *pluginapi.Node) bool { return number(n) == k } }
 	p := Policy{
 		Limit:  []Limit{{Of: Shards, Most: func(n *pluginapi.Node) uint64 { return []uint64{50, 50, 1}[number(n)] }}},
-		Prefer: []Rule{{Shards: func(s uint32) bool { return s == 0 }, Nodes: is(2)}, {Shards: func(s uint32) bool { return s == 1 }, Nodes: is(0)}},
+		Prefer: []Rule{{Shards: only(0), Nodes: is(2)}, {Shards: only(1), Nodes: is(0)}},
 	}
 	for seed := range uint64(40) {
 		m := newModel(p, 3, inTurn(2, 100))
@@ -72,7 +74,7 @@ func TestAPreferenceGetsTheLastPlace(t *testing.T) {
 }
 
 func TestAPreferenceThatNoNodeMeetsCostsNoMove(t *testing.T) {
-	m := newModel(Policy{Prefer: []Rule{{Shards: func(s uint32) bool { return s == 0 }, Nodes: nowhere}}}, 4, inTurn(3, 48))
+	m := newModel(Policy{Prefer: []Rule{{Shards: only(0), Nodes: nowhere}}}, 4, inTurn(3, 48))
 	require.True(t, m.settle(50))
 	assert.Equal(t, 12, m.moves)
 }

@@ -17,7 +17,7 @@ import (
 // A call may take so many steps. At about 600 units of fuel each in Go, that is half of the default's fixed part.
 const baseSteps, stepsPerNode = 40_000, 40
 
-// plainStep is the weight of a step with two loads or limits. Further terms make each step cost more, so there are fewer.
+// plainStep is the weight of a step with two loads or limits. Further terms make a step cost more, so there are fewer.
 const plainStep = 7
 
 // shardsPerStep is how many shards of an extra pass take a step from the call.

@@ -175,7 +175,7 @@ func (r *testResult) printFindings(b *strings.Builder) {
 		}
 		fmt.Fprintf(b, "%s  %s\n", label, f.Result)
 		if f.Advisory && f.OfPolicy {
-			b.WriteString("      note:     this only warns, even with --strict, because Drover's search chose the moves\n")
+			b.WriteString("      note:     this only warns, even with --strict, because Drover chose the moves\n")
 		} else if f.Advisory {
 			b.WriteString("      note:     this only warns, even with --strict, because the strategy states no goal\n")
 		}
