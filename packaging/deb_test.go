@@ -47,7 +47,8 @@ func TestPackage(t *testing.T) {
 		"root:drover 750 /etc/drover/tls\ndrover:drover 700 /var/lib/drover\n",
 		n.on("a", "stat -c '%U:%G %a %n' /etc/drover /etc/drover/node.toml /etc/drover/tls /var/lib/drover"))
 	assert.Empty(t, n.on("a", "dpkg --verify drover"))
-	assert.Empty(t, n.on("a", "systemd-analyze verify drover.service drover-check.service drover-worker@poller.service"))
+	const units = "drover.service drover-check.service drover-worker@poller.service"
+	assert.Empty(t, n.on("a", "systemd-analyze verify "+units))
 	n.on("a", "ls /usr/share/doc/drover/copyright /usr/share/doc/drover/docs/operations/install.md")
 	n.on("a", "cd /usr/share/drover/monitoring && ls prometheus.yml drover-alerts.yml drover-dashboard.json")
 

@@ -13,7 +13,7 @@ import (
 const (
 	// A node offers so many shards. Once a pair helps, a node is compared with only so many partners.
 	mostOffers, enoughPartners = 32, 8
-	// Comparing so many pairs counts as one step.
+	// Comparing so many pairs counts as one step, and as another for each spread.
 	pairsPerStep = 4
 	// An exchange that stops a shard or exceeds a limit must gain so many times as much as one that does neither.
 	disruption = 4
@@ -250,7 +250,7 @@ func (e *pairing) compareNodes(a, b int, mine []offer) (tried bool) {
 			blocked = blocked || x.amount[r] > free[r]
 		}
 		broken := e.brokenRules(x.shard, b)
-		e.steps -= 1 - min(i%pairsPerStep, 1)
+		e.steps -= int(bit(i%pairsPerStep <= len(e.spreads)))
 		// If only a spread keeps x off b, it can still change places with a shard of its own group.
 		withinGroup := cooler && broken > x.broken && broken&^e.spreadBits() <= x.broken && e.isFarAbove(a, b)
 		useless := !blocked || broken > x.broken || broken == x.broken && worst < 0 && !cooler
@@ -258,7 +258,7 @@ func (e *pairing) compareNodes(a, b int, mine []offer) (tried bool) {
 			continue
 		}
 		theirs := e.offersOf(b)
-		tried, e.steps = true, e.steps-1-len(theirs)/pairsPerStep
+		tried, e.steps = true, e.steps-1-len(theirs)*(1+len(e.spreads))/pairsPerStep
 		for j := range theirs {
 			y, exchanges, chains := &theirs[j], a != pluginapi.NoTarget, true
 			for r := range limits {

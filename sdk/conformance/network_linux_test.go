@@ -107,7 +107,8 @@ func eachCaller(t *testing.T, test func(t *testing.T, c *caller)) {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
 			eachDriver(t, func(t *testing.T, connect func(string) driver) {
-				c := &caller{t: t, name: strings.ToLower(rand.Text()) + ".test", listener: listenAt(t, "127.0.0.1", "0")}
+				name := strings.ToLower(rand.Text()) + ".test"
+				c := &caller{t: t, name: name, listener: listenAt(t, "127.0.0.1", "0")}
 				_, c.port, _ = net.SplitHostPort(c.listener.Addr().String())
 				c.run = connect(c.name + ":" + c.port)
 				c.step = func() {
