@@ -112,7 +112,7 @@ func newSearch(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *search {
 		state: newState(p, s, asked...), leaf: make([]int, n), first: slices.Repeat([]uint32{none}, n),
 		broken: make([]uint32, n),
 	}
-	weight := max(plainStep-2+len(t.loads)+len(t.limits)+3*len(t.spreads), plainStep)
+	weight := max(plainStep-2+len(t.loads)+len(t.limits)+5*len(t.spreads), plainStep)
 	t.base, t.perNode = baseSteps*plainStep/weight, stepsPerNode*plainStep/weight
 	t.base -= min(len(t.at)*t.extraPasses()/shardsPerStep, t.base/2)
 	t.steps = t.base + t.perNode*n
