@@ -32,17 +32,18 @@ func (s sample) String() string {
 
 var fills = []float64{0.5, 0.7, 0.8, 0.88, 0.93, 0.96, 0.98}
 
+// docs/strategies/policies.md has these figures. Each is the mean, the 90th percentile and the worst.
 func TestMeasureQuality(t *testing.T) {
 	if !*measure {
 		t.Skip("needs -policy.measure")
 	}
-	r, rows, names := rand.New(rand.NewPCG(9, 0)), map[string]*[10]sample{}, []string(nil)
+	r, rows, names := rand.New(rand.NewPCG(20270108, 0)), map[string]*[10]sample{}, []string(nil)
 	for _, size := range [][3]int{{6, 48, 10}, {12, 160, 10}, {12, 600, 4}, {48, 640, 6}, {99, 2500, 2}} {
 		for trial := range size[2] * (len(fills) + 1) {
 			k := trial % (len(fills) + 1)
 			in := randomInstance(r, size[0], size[1], append(fills, 1)[k], k == len(fills))
 			before, after := in.model(), in.model()
-			before.single = true
+			before.single, after.s.Stoppable = true, trial/(len(fills)+1)%2 == 0
 			require.True(t, before.settle(2000) && after.settle(2000))
 			a, b := in.busiest(before.s.Owners), in.busiest(after.s.Owners)
 			best := in.anneal(rand.New(rand.NewPCG(1, 0)))
