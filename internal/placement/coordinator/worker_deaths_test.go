@@ -249,3 +249,41 @@ func TestKilledWorkersAccuseNoShard(t *testing.T) {
 		}
 	}
 }
+
+func TestSuspectThatFailsOnAWorkerIsTriedOnAnother(t *testing.T) {
+	r := newDeathRig(t, 60, 6)
+	r.deadly, r.restarts = []uint32{7}, false
+	r.play(time.Minute, func() bool { return r.deaths == 2 })
+	var first *testWorker
+	for _, w := range r.workers {
+		w.fails = func(shard uint32) bool {
+			if shard == 7 && first == nil {
+				first = w
+			}
+			return shard == 7 && w == first
+		}
+	}
+	r.deadly = nil
+	r.play(time.Minute, nil)
+	require.NotNil(t, first)
+	assert.Equal(t, 60, r.running())
+}
+
+func TestQuarantineEndsAfterADeployThatRemovesTheSpareLast(t *testing.T) {
+	for _, strategy := range []string{"leastshard", "hash"} {
+		r := newDeathRig(t, 60, 4)
+		r.ask(SwapStrategy{Type: "t", Spec: specOf(strategy)})
+		r.deadly = []uint32{7}
+		r.awaitNames(1)
+		r.play(5*time.Minute, nil)
+		r.deadly = nil
+		old := slices.DeleteFunc(slices.Clone(r.workers), func(w *testWorker) bool { return w.silent })
+		slices.SortStableFunc(old, func(a, b *testWorker) int { return b.shards() - a.shards() })
+		for _, w := range old {
+			r.establish(1) // so it has shards before the old one leaves
+			w.leave()
+		}
+		r.play(10*time.Minute, nil)
+		assert.Equal(t, 60, r.running(), strategy)
+	}
+}

@@ -222,6 +222,14 @@ func (f *Fleet) Quarantined(i uint32) bool {
 	return d != nil && d.quarantines > 0
 }
 
+// JoinedInQuarantine reports whether a worker has joined since a quarantined shard last started.
+func (f *Fleet) JoinedInQuarantine(who sharding.Member) bool {
+	_, s := f.sessionOf(who)
+	return s != nil && slices.ContainsFunc(f.shards.isolated, func(i uint32) bool {
+		return f.Quarantined(i) && s.since > f.shards.deaths[i].grantedAt
+	})
+}
+
 // TakeQuarantined returns the shards whose quarantine has begun or been extended since it was last called.
 func (f *Fleet) TakeQuarantined() (shards []uint32) {
 	shards, f.shards.unannounced = f.shards.unannounced, nil

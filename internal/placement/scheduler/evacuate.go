@@ -164,7 +164,8 @@ func (e *evacuator) successorOf(c *protocol.Copies, slots map[sharding.Incarnati
 	return best
 }
 
-// evacuateWorkers moves the shards of all unhealthy workers together, if there is a healthy one.
+// evacuateWorkers moves the shards of all unhealthy workers together, if there is a healthy one. It also empties the
+// spare (quarantine.go).
 func (e *evacuator) evacuateWorkers() {
 	v := e.view
 	if len(e.hosts.candidates) == 0 || v.grade(e.hosts.candidates[0]).Sheds() || v.Now() < e.nextCall {
@@ -172,11 +173,12 @@ func (e *evacuator) evacuateWorkers() {
 	}
 	b := e.newBatch(Evacuation)
 	for _, slot := range v.Slots() {
-		if n := v.Node(slot); b.full() || !n.Severity.Sheds() || v.Fleet.KeepsShards(v.Now(), n.Member) {
+		n := v.Node(slot)
+		if b.full() || !n.Severity.Sheds() && n.Member != e.hosts.spare || v.Fleet.KeepsShards(v.Now(), n.Member) {
 			continue
 		}
 		for _, i := range v.ShardsOf(slot) {
-			if !b.full() && v.Owner(i) == slot {
+			if !b.full() && v.Owner(i) == slot && !v.Fleet.Quarantined(i) {
 				e.admit(&b, v.openIntent(Evacuation, i))
 			}
 		}

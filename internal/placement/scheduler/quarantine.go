@@ -15,8 +15,9 @@ import (
 //   - While a shard is in quarantine, or about to be, one worker without shards is the spare, which is no candidate.
 //     Quarantined shards start only there, one at a time.
 //
-// No worker is emptied to be the spare. So each start that kills it takes a new process, and if nothing restarts the
-// dead ones, the fleet does not shrink further.
+// If no worker is empty, as after a deploy, the spare is one that has joined since a quarantined shard last started,
+// and it is evacuated. So each start that kills the spare takes a new process, and if nothing restarts the dead
+// ones, the fleet does not shrink further.
 
 const (
 	// maxParts bounds the strategy calls for the suspects of one death.
@@ -46,20 +47,30 @@ func (q *quarantine) chooseSpare() bool {
 		if slices.Contains(workers, before) {
 			workers = slices.Insert(workers, 0, before)
 		}
-		if k := slices.IndexFunc(workers, q.canBeSpare); k >= 0 {
+		k := slices.IndexFunc(workers, func(who sharding.Member) bool { return q.isEmpty(who) && q.canBeSpare(who) })
+		if k < 0 && !v.Cluster().Paused() {
+			k = slices.IndexFunc(workers, func(who sharding.Member) bool {
+				return v.Fleet.JoinedInQuarantine(who) && q.canBeSpare(who)
+			})
+		}
+		if k >= 0 {
 			q.hosts.spare = workers[k]
 		}
 	}
 	return q.hosts.spare != before
 }
 
+// isEmpty reports whether a worker has no shard, or only a quarantined one.
+func (q *quarantine) isEmpty(who sharding.Member) bool {
+	v, slot := q.view, q.view.Cluster().SlotOf(who)
+	n := len(v.UnorderedShardsOf(slot))
+	return n == 0 || n == 1 && v.Fleet.Quarantined(v.ShardsOf(slot)[0])
+}
+
 func (q *quarantine) canBeSpare(who sharding.Member) bool {
 	v := q.view
-	isOther := func(i uint32) bool { return !v.Fleet.Quarantined(i) }
-	isPinnedHere := func(i uint32) bool { return v.Pin(i) == who.Node && isOther(i) }
-	slot := v.Cluster().SlotOf(who)
-	return len(v.UnorderedShardsOf(slot)) <= 1 && !slices.ContainsFunc(v.ShardsOf(slot), isOther) &&
-		!slices.ContainsFunc(v.Pinned(), isPinnedHere) &&
+	isPinnedHere := func(i uint32) bool { return v.Pin(i) == who.Node && !v.Fleet.Quarantined(i) }
+	return !slices.ContainsFunc(v.Pinned(), isPinnedHere) &&
 		slices.ContainsFunc(v.Fleet.Isolated(), func(i uint32) bool { return q.permits(i, who) })
 }
 
@@ -120,16 +131,12 @@ func (v *View) nextPart(shards []uint32, workers int) []uint32 {
 	return shards[:min(len(shards), (suspects+parts-1)/parts)]
 }
 
-// keepApart leaves one candidate in an allocation of suspects, and reports whether the call is one.
-func (v *View) keepApart(c *Call, pending map[uint32]pendingAllocation) bool {
+// keepApart leaves one candidate in an allocation of suspects.
+func (v *View) keepApart(c *Call) {
 	i, in := c.Shards[0], c.Input
-	if c.cause != Allocation || !v.isSuspect(i) || pending[i].declined || len(in.Candidates) == 0 {
-		return false
-	}
 	workers := make([]sharding.Member, len(in.Candidates))
 	for k, n := range in.Candidates {
 		workers[k] = c.members[n]
 	}
 	in.Candidates = []int{slices.Index(c.members, v.Fleet.Apart(i, workers))}
-	return true
 }

@@ -38,6 +38,7 @@ type Fleet interface {
 	Apart(shard uint32, workers []sharding.Member) sharding.Member
 	Quarantined(shard uint32) bool
 	Isolated() []uint32
+	JoinedInQuarantine(sharding.Member) bool
 }
 
 func (v *View) hasCapacity(who sharding.Member) bool {
@@ -100,7 +101,7 @@ func (l *refusalLog) showRefused(in *pluginapi.Snapshot) {
 // avoidFailedWorkers keeps the shards of an allocation from where they are likely to be lost again.
 func (v *View) avoidFailedWorkers(c *Call, pending map[uint32]pendingAllocation) {
 	fleet := v.Fleet
-	if fleet == nil || v.keepApart(c, pending) {
+	if fleet == nil {
 		return
 	}
 	failed, lately := map[sharding.NodeID]bool{}, map[sharding.NodeID]bool{}
@@ -113,10 +114,14 @@ func (v *View) avoidFailedWorkers(c *Call, pending map[uint32]pendingAllocation)
 			lately[name] = true
 		}
 	}
-	in := c.Input
-	if fleet.NewWorkersFail() {
+	in, first := c.Input, c.Shards[0]
+	apart := c.cause == Allocation && v.isSuspect(first) && !pending[first].declined
+	if fleet.NewWorkersFail() && !apart {
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return !fleet.Established(c.members[n]) })
 	}
 	in.Candidates = unlessAll(in.Candidates, func(n int) bool { return failed[c.members[n].Node] })
 	in.Candidates = unlessAll(in.Candidates, func(n int) bool { return lately[c.members[n].Node] })
+	if apart && len(in.Candidates) > 0 {
+		v.keepApart(c)
+	}
 }
