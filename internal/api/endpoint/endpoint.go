@@ -48,7 +48,7 @@ func New(config Config) (*Nodes, error) {
 		return nil, err
 	}
 	switch {
-	case !isToken(config.Token):
+	case !IsToken(config.Token):
 		return nil, errors.New("the token has a space or a character that is not printable ASCII: trim it")
 	case config.TokenFunc == nil:
 		n.token = func() (string, error) { return config.Token, nil }
@@ -75,7 +75,8 @@ func New(config Config) (*Nodes, error) {
 	return n, nil
 }
 
-func isToken(text string) bool {
+// IsToken reports whether text is empty, or printable ASCII without spaces.
+func IsToken(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
@@ -86,7 +87,7 @@ func (n *Nodes) Authorize(h http.Header) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("TokenFunc has failed: %w", err)
-	case !isToken(token):
+	case !IsToken(token):
 		return errors.New("TokenFunc has returned spaces or characters that are not printable ASCII: return one token")
 	case token != "":
 		h["Authorization"] = []string{"Bearer " + token}

@@ -47,6 +47,7 @@ func (n Nodes) FollowToken(log *slog.Logger) func() (string, error) {
 	last, failing := n.Token, false
 	return func() (string, error) {
 		token, err := findToken(n.flag)
+		err = cmp.Or(err, checkToken(token))
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
@@ -69,6 +70,7 @@ func AddNodeFlags(cmd *cobra.Command) func() (Nodes, error) {
 		if f.caFile == "" && strings.HasPrefix(list, "http://") { // the variable may be meant for another cluster
 			caFile = ""
 		}
+		err = cmp.Or(err, checkToken(token))
 		return Nodes{strings.Fields(strings.ReplaceAll(list, ",", " ")), caFile, token, f.token}, err
 	}
 }

@@ -2,10 +2,12 @@ package command
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
 
+	"github.com/droverhq/drover/internal/api/endpoint"
 	"github.com/droverhq/drover/internal/base/reload"
 	"github.com/droverhq/drover/internal/base/savedtext"
 	"github.com/droverhq/drover/internal/config"
@@ -32,4 +34,12 @@ func findToken(flag string) (string, error) {
 		}
 	}
 	return "", fmt.Errorf("DROVER_TOKEN_FILE: %q has no token", path)
+}
+
+func checkToken(token string) error {
+	if endpoint.IsToken(token) {
+		return nil
+	}
+	return UsageError(errors.New("the token has a space or a character that is not printable ASCII"),
+		"give only the token, without its name, in --token, DROVER_TOKEN or DROVER_TOKEN_FILE")
 }

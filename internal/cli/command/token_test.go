@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
@@ -39,11 +40,18 @@ func TestFollowTokenKeepsTheLastGoodOne(t *testing.T) {
 	t.Setenv("DROVER_TOKEN", "")
 	var log strings.Builder
 	read := Nodes{Token: "old"}.FollowToken(slog.New(slog.NewTextHandler(&log, nil)))
-	for _, c := range [][2]string{{"", "old"}, {"# none", "old"}, {"new\n", "new"}, {"", "new"}} {
+	for _, c := range [][2]string{{"", "old"}, {"# none", "old"}, {"new\n", "new"}, {"", "new"}, {"é", "new"}} {
 		require.NoError(t, os.WriteFile(path, []byte(c[0]), 0o600))
 		token, err := read()
 		require.NoError(t, err)
 		assert.Equal(t, c[1], token)
 	}
 	assert.Equal(t, 2, strings.Count(log.String(), "level=WARN"), "once for each time that the file is unusable")
+}
+
+func TestWorkerDoesNotStartWithAnInvalidToken(t *testing.T) {
+	t.Setenv("DROVER_TOKEN", "top secret")
+	_, err := AddNodeFlags(&cobra.Command{})()
+	require.Error(t, err)
+	assert.NotContains(t, err.Error(), "secret")
 }
