@@ -322,3 +322,18 @@ func TestARequireThatTheFirstPlacementBreaksIsNoFinding(t *testing.T) {
 		t.Error(r)
 	}
 }
+
+// `drover strategy test` begins with these clusters.
+func TestPoliciesConform(t *testing.T) {
+	for _, name := range []string{"rooms", "hard", "spread"} {
+		config, err := pluginapi.NewConfig(map[string]any{"policy": name})
+		require.NoError(t, err)
+		corners := lab.Corners()
+		for k := range corners {
+			corners[k].Cluster = corners[k].Cluster.Configure(config)
+		}
+		faults, err := lab.Native(name, policies.Strategy{}).Conform(t.Context(), corners...)
+		require.NoError(t, err)
+		require.Empty(t, faults, name)
+	}
+}
