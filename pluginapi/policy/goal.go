@@ -175,7 +175,7 @@ func (t *state) addWaiting(g *pluginapi.Goal, shards []uint32) []uint32 {
 		}
 	}
 	if len(shards) > before {
-		g.Unmet = append(g.Unmet, "shards that fit no node under a hard limit: "+strconv.Itoa(len(shards)-before))
+		g.Unmet = append(g.Unmet, "shards that wait for room under "+t.hardLabels()+": "+strconv.Itoa(len(shards)-before))
 	}
 	return shards
 }

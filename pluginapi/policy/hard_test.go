@@ -176,3 +176,11 @@ func TestSeveralShardsMakeRoomForALargeOne(t *testing.T) {
 	require.True(t, m.settle(100))
 	assert.Zero(t, m.moves, "there is no room for those that would have to leave")
 }
+
+func TestAnOversizedShardLeavesAlone(t *testing.T) {
+	m := newModel(hardLimit(1000), 2, append(inTurn(2, 12), 0), metricX(append(times(12, 100), 1200)))
+	m.slowest = 3
+	require.True(t, m.settle(50))
+	assert.Equal(t, append(inTurn(2, 12), none), m.s.Owners)
+	assert.Equal(t, 1, m.moves)
+}

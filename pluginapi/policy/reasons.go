@@ -46,18 +46,22 @@ func (t *state) explainWait(rules uint32) string {
 	return ""
 }
 
-// explainNoRoom names the hard limits for which a shard waits, or returns "".
-func (t *state) explainNoRoom() string {
+func (t *state) hardLabels() string {
 	var labels []string
 	for r := range t.limits {
 		if t.limits[r].bit&t.hard != 0 {
 			labels = append(labels, t.limits[r].label)
 		}
 	}
-	if labels == nil || len(t.s.Candidates) == 0 {
+	return strings.Join(labels, " and ")
+}
+
+// explainNoRoom names the hard limits for which a shard waits, or returns "".
+func (t *state) explainNoRoom() string {
+	if t.hard == 0 || len(t.s.Candidates) == 0 {
 		return ""
 	}
-	return "no permitted node has room under " + strings.Join(labels, " and ")
+	return "no permitted node has room under " + t.hardLabels()
 }
 
 // explainWaits gives a reason to each shard that Require or a hard limit leaves without an owner. order has indexes of
@@ -70,6 +74,9 @@ func (t *state) explainWaits(homes *pluginapi.Homes, shards []uint32, order []in
 		}
 		if own := t.rulesOf(shards[i]) &^ (required - 1); own != rules {
 			rules, reason = own, t.explainWait(own)
+		}
+		if reason == "" {
+			homes.Reason = noRoom // for the log
 		}
 		if reason != "" || noRoom != "" {
 			setReason(homes, i, cmp.Or(reason, noRoom))

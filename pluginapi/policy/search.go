@@ -47,6 +47,13 @@ func (t *search) rebalance(limits pluginapi.MoveLimits) (moves []pluginapi.Move)
 	for len(moves) < most && t.affordable > 0 && t.steps > 0 && t.tree[1].priority != (cost{}) {
 		from, reserved := t.tree[1].node, t.steps-spare-share
 		t.putLargestFirst(from)
+		if t.isOversized(from) { // no other shard need leave for it
+			before := len(moves)
+			moves = t.stopExcess(from, moves, before+1)
+			if len(moves) > before {
+				continue
+			}
+		}
 		floor := t.sizeFloor(from)
 		t.mending = 0
 		if t.tree[1].priority.breach < overLimit {
@@ -120,6 +127,12 @@ func (t *search) stopExcess(n int, moves []pluginapi.Move, most int) []pluginapi
 	return moves
 }
 
+// isOversized reports whether the first shard of a node's list alone exceeds a hard limit there.
+func (t *search) isOversized(n int) bool {
+	r := t.worstLimit(n)
+	return r >= 0 && t.limits[r].bit&t.hard != 0 && t.limits[r].of(t.first[n]) > t.limits[r].most[n]
+}
+
 // absent returns what a node counts of a limit for shards that are stopping, or that only have a reservation there.
 func (t *search) absent(c *column, n int) (amount int64) {
 	t.steps -= len(t.s.Busy) / sizesPerStep
@@ -137,7 +150,11 @@ func (t *search) absent(c *column, n int) (amount int64) {
 func (t *search) smallestRelief(c *column, n int, excess int64) (best *uint32) {
 	size, seen := int64(0), 0
 	for link := &t.first[n]; *link != none && seen < mostShards; link, seen = &t.next[*link], seen+1 {
-		if amount := c.of(*link); size < excess && amount > size || amount >= excess && amount < size {
+		amount := c.of(*link)
+		if amount > c.most[n] { // it has to leave in any case
+			return link
+		}
+		if size < excess && amount > size || amount >= excess && amount < size {
 			best, size = link, amount
 		}
 	}

@@ -127,6 +127,9 @@ func (r *Rules) waitsForRoom(i uint32, members []sharding.Member) string {
 			limit = cmp.Or(limit, "it waits for room on a node, under the policy's hard "+exceeded)
 		}
 	}
+	if limit != "" && r.limits().IsOversized(i) {
+		limit += ", which its last figure exceeds on every node"
+	}
 	return limit
 }
 

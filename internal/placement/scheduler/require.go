@@ -195,7 +195,7 @@ func hasLabels(info *protocol.NodeInfo, n *pluginapi.Node) bool {
 		tags[tag.Key] = tag.Value
 	}
 	return info.Zone == n.Zone && slices.Equal(info.Roles, n.Roles) && maps.Equal(info.Tags, tags) &&
-		(info.Capacity == n.Weight || info.Capacity == 0)
+		(info.Capacity == n.Weight || info.Capacity == 0 || n.Weight == 0) // only a simulation shows a weight of 0
 }
 
 // broken returns the rules that are known to forbid a shard on a member.

@@ -325,12 +325,12 @@ func TestARequireThatTheFirstPlacementBreaksIsNoFinding(t *testing.T) {
 
 // `drover strategy test` begins with these clusters.
 func TestPoliciesConform(t *testing.T) {
-	for _, name := range []string{"rooms", "hard", "spread"} {
+	for _, name := range []string{"rooms", "hard", "spread", "tiers"} {
 		config, err := pluginapi.NewConfig(map[string]any{"policy": name})
 		require.NoError(t, err)
 		corners := lab.Corners()
 		for k := range corners {
-			corners[k].Cluster = corners[k].Cluster.Configure(config)
+			corners[k] = corners[k].Configure(config)
 		}
 		faults, err := lab.Native(name, policies.Strategy{}).Conform(t.Context(), corners...)
 		require.NoError(t, err)
