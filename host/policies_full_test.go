@@ -70,3 +70,26 @@ func TestPoliciesFitTheDefaultFuelOnFullNodes(t *testing.T) {
 		}
 	})
 }
+
+// The default fuel of a small cluster hardly grows with its shards, but a goal examines this many one by one.
+func TestTheGoalOfOverfullNodesFitsTheDefaultFuel(t *testing.T) {
+	eachLanguage(t, func(t *testing.T, l examples.Language) {
+		if l.Name != "go" {
+			return
+		}
+		const shards = 16_384
+		config, in := policyConfig(t, map[string]any{"policy": "replicas"}), realCluster(3, 0, policyMetrics...)
+		in.Owners, in.Standby, in.Standby2 = in.Owners[:shards], nil, nil
+		in.Load = pluginapi.ShardLoads{Metrics: in.Load.Metrics}
+		for k := range in.Load.Metrics {
+			in.Load.Metrics[k].Values = in.Load.Metrics[k].Values[:shards]
+		}
+		wasm := buildPolicies(t, l)
+		s, err := runtimeFor(t, host.Compiler).Load(t.Context(), wasm, host.Limits{Budget: time.Minute}, config)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Close(t.Context())) }()
+		_, err = s.Goal(t.Context(), in)
+		require.NoError(t, err)
+		t.Logf("%d%% of the fuel to rebalance", fuelPercent(t, s, pluginapi.OpRebalance, in, nil))
+	})
+}

@@ -12,6 +12,7 @@ func (t *search) allocate(shards []uint32) pluginapi.Homes {
 	t.Tolerance = 0 // a shard without an owner may fill a node to its limit
 	t.allocating = true
 	reserved := t.reservedHomes()
+	t.closeUnknown()
 	t.build(slices.Clone(t.s.Candidates))
 	order, need := make([]int, 0, len(shards)), make([]cost, len(shards))
 	for i, shard := range shards {

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -96,16 +97,19 @@ func (t *state) addViolations(g *pluginapi.Goal) {
 		if n == none || t.loads[0].share[n] == 0 {
 			continue
 		}
-		breach := t.breach(shard, int(n))
-		if len(g.Loads) > 0 &&
-			(t.rulesOf(shard) != t.common || t.hasOwnLimit(shard) || t.isSpread(shard) || breach == required) {
+		rules := t.rulesOf(shard)
+		hasOwnTerms := rules != t.common || rules&t.fails[n] >= required
+		if len(g.Loads) > 0 && (hasOwnTerms || t.isSpread(shard) || t.hasOwnLimit(shard)) {
 			g.Fixed = append(g.Fixed, shard) // no move is for balance
 		}
-		waits := t.unknown[n] && breach != required
-		if breach == 0 || waits || steps <= 0 || len(g.Violations) == pluginapi.MaxViolations {
+		if steps <= 0 || len(g.Violations) == pluginapi.MaxViolations {
 			continue
 		}
-		steps -= len(t.s.Candidates)
+		breach := t.breach(shard, int(n))
+		if breach == 0 || t.unknown[n] && breach != required {
+			continue
+		}
+		steps -= (3 + len(t.s.Candidates)) * max(len(t.limits)+2*len(t.spreads), 1)
 		kept, mends := t.canMend(shard, breach)
 		if mends {
 			g.Misplaced(t.p, shard, t.explain(shard, breach, kept))
@@ -160,6 +164,7 @@ func (t *state) addWaiting(g *pluginapi.Goal, shards []uint32) []uint32 {
 	if !slices.ContainsFunc(t.Limit, func(l Limit) bool { return l.Hard }) {
 		return shards
 	}
+	t.closeUnknown()
 	steps, before := baseSteps, len(shards)
 	for i, n := range t.at {
 		shard := uint32(i)
@@ -167,15 +172,16 @@ func (t *state) addWaiting(g *pluginapi.Goal, shards []uint32) []uint32 {
 			continue
 		}
 		hasRoom := func(n int) bool {
-			steps--
-			return t.rulesOf(shard)&t.fails[n] < required && t.exceeds(shard, n)&t.hard == 0
+			steps -= len(t.limits)
+			return (t.rulesOf(shard)|closed)&t.fails[n] < required && t.exceeds(shard, n)&t.hard == 0
 		}
 		if steps <= 0 || !slices.ContainsFunc(t.s.Candidates, hasRoom) {
 			shards = append(shards, shard)
 		}
 	}
 	if len(shards) > before {
-		g.Unmet = append(g.Unmet, "shards that wait for room under "+t.hardLabels()+": "+strconv.Itoa(len(shards)-before))
+		g.Unmet = append(g.Unmet, "shards that wait for room under "+cmp.Or(t.hardLabels(), "a hard limit")+": "+
+			strconv.Itoa(len(shards)-before))
 	}
 	return shards
 }

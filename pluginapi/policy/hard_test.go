@@ -184,3 +184,16 @@ func TestAnOversizedShardLeavesAlone(t *testing.T) {
 	assert.Equal(t, append(inTurn(2, 12), none), m.s.Owners)
 	assert.Equal(t, 1, m.moves)
 }
+
+func TestLostFiguresDoNotLiftAHardLimit(t *testing.T) {
+	m := newModel(hardLimit(1000), 1, []uint32{0, 0, none}, metricX([]uint32{500, 500, pluginapi.UnknownLoad}))
+	m.step()
+	m.s.Load.Metrics[0].Values = times(3, pluginapi.UnknownLoad)
+	for range lostWait/2000 - 1 {
+		m.step()
+	}
+	assert.Equal(t, none, m.s.Owners[2])
+	assert.Equal(t, []uint32{2}, goalOf(m.policy, m.s).Unplaceable)
+	m.settle(20)
+	assert.EqualValues(t, 0, m.s.Owners[2], "figures that never return must not keep it down")
+}

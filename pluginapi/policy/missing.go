@@ -29,6 +29,16 @@ func (t *state) awaitFigures() {
 	m.known = t.known
 }
 
+// closeUnknown keeps an allocation off the nodes that may be at a hard limit, while the policy waits for lost figures.
+func (t *state) closeUnknown() {
+	isMeasured := func(l Limit) bool { return l.Hard && l.Of != Shards }
+	for n := 0; t.memo.lost && n < len(t.unknown); n++ {
+		if t.unknown[n] && slices.ContainsFunc(t.Limit, isMeasured) {
+			t.fails[n] |= closed
+		}
+	}
+}
+
 // limitToShares replaces a limit without figures by one on the number of shards. It divides those in use among the
 // permitted nodes, in proportion to their limits. The remainder goes where one more shard exceeds the share least.
 func (t *state) limitToShares(c *column) {

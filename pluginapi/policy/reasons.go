@@ -3,6 +3,7 @@ package policy
 import (
 	"cmp"
 	"math/bits"
+	"slices"
 	"strings"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -58,7 +59,10 @@ func (t *state) hardLabels() string {
 
 // explainNoRoom names the hard limits for which a shard waits, or returns "".
 func (t *state) explainNoRoom() string {
-	if t.hard == 0 || len(t.s.Candidates) == 0 {
+	switch {
+	case slices.ContainsFunc(t.s.Candidates, func(n int) bool { return t.fails[n]&closed != 0 }):
+		return "nodes have stopped reporting the figures of a hard limit"
+	case t.hard == 0 || len(t.s.Candidates) == 0:
 		return ""
 	}
 	return "no permitted node has room under " + t.hardLabels()

@@ -89,6 +89,9 @@ func (Strategy) Policy(c *policy.Config) policy.Policy {
 	case "crowded": // the most fuel for exchanges
 		p.Balance = []policy.Load{{Of: policy.Traffic}, {Of: policy.Bytes}, {Of: "cpu_us"}, {Of: "heap_kb"}}
 		p.Limit = []policy.Limit{{Of: "players", Most: func(n *node) uint64 { return 120 * n.Weight }}}
+	case "replicas": // the most fuel for a goal
+		p.Balance, p.Limit = []policy.Load{{Of: "tick_us"}}, []policy.Limit{{Of: "players", Most: policy.Each(1)}}
+		p.Spread = []policy.Spread{{Group: func(s uint32) uint32 { return s / 3 }, By: policy.Zone}}
 	case "misspelt": // it is refused
 		p.Balance = []policy.Load{{Of: "#requests"}}
 	case "tiers": // rules for all shards, and limits in other units
