@@ -287,3 +287,17 @@ func TestQuarantineEndsAfterADeployThatRemovesTheSpareLast(t *testing.T) {
 		assert.Equal(t, 60, r.running(), strategy)
 	}
 }
+
+func TestTheListOfWorkersNamesTheSpare(t *testing.T) {
+	r := newDeathRig(t, 60, 4)
+	r.deadly = []uint32{7}
+	r.play(10*time.Minute, nil)
+	all, _ := r.m.Workers("t")
+	var notes []string
+	for _, w := range all {
+		if w.Warning != "" {
+			notes = append(notes, w.Warning)
+		}
+	}
+	assert.Equal(t, []string{"kept as a spare, because shard 7 is in quarantine"}, notes)
+}

@@ -333,7 +333,14 @@ func (m *Machine) Workers(name sharding.TypeName) ([]fleet.Status, bool) {
 	if f == nil {
 		return nil, false
 	}
-	return f.Workers(m.at), true
+	all := f.Workers(m.at)
+	spare, note := m.run(m.state.Type(name)).scheduler.Spare()
+	for k := range all {
+		if all[k].Member == spare {
+			all[k].Warning = note
+		}
+	}
+	return all, true
 }
 
 // ShardFailure returns the worker on which a shard has failed last in this term and the reason, or two empty strings.

@@ -15,7 +15,7 @@ type Status struct {
 	Overdue, Established bool
 	Forbidden            bool   // by the rule require
 	Unhealthy            string // the reason, or ""
-	Warning              string // what is wrong with its load, or ""
+	Warning              string // what is wrong with its load, or that it is the spare, or ""
 	LastCallMS           int64  // how long ago
 	LeaseMS              int64
 

@@ -108,6 +108,18 @@ func (q *quarantine) explain(backoff sharding.Instant) string {
 	return "it is in quarantine, and " + next + "; drover shard move starts it at once"
 }
 
+// Spare returns the worker that is kept for quarantined shards, or zero, and says so for an operator.
+func (s *Scheduler) Spare() (who sharding.Member, note string) {
+	if s.hosts.spare.IsZero() || len(s.view.Fleet.Isolated()) == 0 {
+		return sharding.Member{}, ""
+	}
+	i, why := s.view.Fleet.Isolated()[0], "is suspected of killing its workers"
+	if s.view.Fleet.Quarantined(i) {
+		why = "is in quarantine"
+	}
+	return s.hosts.spare, fmt.Sprintf("kept as a spare, because shard %d %s", i, why)
+}
+
 // isSuspect reports whether a shard may be what has killed its last workers.
 func (v *View) isSuspect(i uint32) bool {
 	_, suspects := v.Fleet.Suspect(i)
