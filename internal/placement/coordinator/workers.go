@@ -334,10 +334,12 @@ func (m *Machine) Workers(name sharding.TypeName) ([]fleet.Status, bool) {
 		return nil, false
 	}
 	all := f.Workers(m.at)
-	spare, note := m.run(m.state.Type(name)).scheduler.Spare()
-	for k := range all {
-		if all[k].Member == spare {
-			all[k].Warning = note
+	if r := m.runs[name]; r != nil {
+		spare, note := r.scheduler.Spare()
+		for k := range all {
+			if all[k].Member == spare {
+				all[k].Warning = note
+			}
 		}
 	}
 	return all, true
