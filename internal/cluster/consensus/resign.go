@@ -88,5 +88,5 @@ func (p *Plane) urgeElection(term uint64, to raftServer) bool {
 	}
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(p.transport.self)}
 	id, address := raft.ServerID(to.ID.String()), raft.ServerAddress(to.Address)
-	return p.transport.TimeoutNow(id, address, &raft.TimeoutNowRequest{RPCHeader: header}, nil) == nil
+	return p.transport.startElection(id, address, &raft.TimeoutNowRequest{RPCHeader: header}) == nil
 }

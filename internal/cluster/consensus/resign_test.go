@@ -93,3 +93,21 @@ func testSlowLeaderStaysIfItsVoteIsNeeded(t *testing.T) {
 	leader.resign(coordinator.TransferLeadership{To: only, Optional: true})
 	assert.Zero(t, log.count("gives up leadership"))
 }
+
+func TestUrgedElectionDoesNotCountAsAStepOfARunningTransfer(t *testing.T) {
+	bubble.Test(t, testUrgedElectionDoesNotCountAsAStepOfARunningTransfer)
+}
+
+func testUrgedElectionDoesNotCountAsAStepOfARunningTransfer(t *testing.T) {
+	servers := threeVoters(t, func(_ int, c Config) Config { c.Stream = noTransfers{c.Stream}; return c })
+	defer closeAll(t, servers)
+	leader := (&committer{t: t}).commit(1, servers...)
+	term, successor := leader.Term(), followersOf(leader, servers)[0]
+	targets := []raftServer{{ID: successor.id, Address: successor.addr}}
+	_, err := leader.transfers.begin(term, targets) // and its caller stops waiting
+	assert.NoError(t, err)
+	assert.False(t, leader.urgeElection(term, targets[0]))
+	leader.transfers.end(term, targets, context.DeadlineExceeded)
+	_, err = leader.transfers.begin(term, targets)
+	assert.ErrorIs(t, err, errTargetBehind)
+}

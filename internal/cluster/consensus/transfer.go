@@ -96,11 +96,15 @@ func (p countedPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.App
 	return p.AppendPipeline.AppendEntries(q, r)
 }
 
-// TimeoutNow implements raft.Transport. It is the last step of a transfer. The leader rejects entries until it returns,
-// so it waits no longer than the transfer itself.
+// TimeoutNow implements raft.Transport. It is the last step of a transfer.
 func (t addressed) TimeoutNow(id raft.ServerID, a raft.ServerAddress, q *raft.TimeoutNowRequest,
 	_ *raft.TimeoutNowResponse) error {
 	t.transfers.targetCaughtUp()
+	return t.startElection(id, a, q)
+}
+
+// startElection waits no longer than a transfer, during which the leader rejects entries.
+func (t addressed) startElection(id raft.ServerID, a raft.ServerAddress, q *raft.TimeoutNowRequest) error {
 	select {
 	case err := <-begin(func() error { // Raft does not read the response
 		return t.NetworkTransport.TimeoutNow(id, at(id, a), q, new(raft.TimeoutNowResponse))
