@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
@@ -30,9 +31,13 @@ type deathRig struct {
 }
 
 func newDeathRig(t *testing.T, shards uint32, workers int) *deathRig {
+	return newLimitedDeathRig(t, shards, workers, workerapi.MaxShards)
+}
+
+func newLimitedDeathRig(t *testing.T, shards uint32, workers int, maxShards uint32) *deathRig {
 	r := &deathRig{
-		workerRig: newWorkerRig(t, shards, nil), restarts: true,
-		diesAt: map[*testWorker]sharding.Instant{}, restartAt: map[*testWorker]sharding.Instant{},
+		workerRig: newWorkerRig(t, shards, func(s *protocol.WorkerSettings) { s.MaxShards = maxShards }),
+		diesAt:    map[*testWorker]sharding.Instant{}, restartAt: map[*testWorker]sharding.Instant{}, restarts: true,
 	}
 	r.establish(workers)
 	require.EqualValues(t, shards, r.running())
@@ -151,6 +156,7 @@ func TestQuarantinedShardIsNotHandedToAnotherWorker(t *testing.T) {
 	r.workers[slices.IndexFunc(r.workers, isSpare)].leave()
 	r.run(time.Second)
 	clear(r.diesAt)
+	r.restarts = false
 	r.play(3*time.Minute, nil)
 	assert.Zero(t, r.harmed)
 	assert.Contains(t, r.m.Obstacles("t", 7).Blocked, "start one")
@@ -270,9 +276,15 @@ func TestSuspectThatFailsOnAWorkerIsTriedOnAnother(t *testing.T) {
 }
 
 func TestQuarantineEndsAfterADeployThatRemovesTheSpareLast(t *testing.T) {
-	for _, strategy := range []string{"leastshard", "hash"} {
+	for _, c := range []struct {
+		strategy         string
+		tried, newLeader bool // the spare is trying the shard when it leaves; the leader changes then
+	}{
+		{"leastshard", false, false}, {"hash", false, false},
+		{"leastshard", true, false}, {"leastshard", false, true}, {"leastshard", true, true},
+	} {
 		r := newDeathRig(t, 60, 4)
-		r.ask(SwapStrategy{Type: "t", Spec: specOf(strategy)})
+		r.ask(SwapStrategy{Type: "t", Spec: specOf(c.strategy)})
 		r.deadly = []uint32{7}
 		r.awaitNames(1)
 		r.play(5*time.Minute, nil)
@@ -281,9 +293,25 @@ func TestQuarantineEndsAfterADeployThatRemovesTheSpareLast(t *testing.T) {
 		slices.SortStableFunc(old, func(a, b *testWorker) int { return b.shards() - a.shards() })
 		for _, w := range old {
 			r.establish(1) // so it has shards before the old one leaves
+			if c.tried && w == old[len(old)-1] {
+				r.until(func() bool { return w.shards() == 1 })
+			}
 			w.leave()
 		}
+		if c.newLeader {
+			r.failOver()
+		}
 		r.play(10*time.Minute, nil)
-		assert.Equal(t, 60, r.running(), strategy)
+		assert.Equal(t, 60, r.running(), "%v", c)
 	}
+}
+
+func TestSuspectGetsTheOnlyWorkerWithRoom(t *testing.T) {
+	r := newLimitedDeathRig(t, 4, 4, 1)
+	r.deadly = []uint32{0}
+	r.awaitNames(1)
+	assert.Equal(t, r.deadly, r.named())
+	r.deadly = nil
+	r.play(2*time.Minute, nil)
+	assert.Equal(t, 4, r.running())
 }

@@ -58,6 +58,7 @@ type deaths struct {
 	// These describe the latest one.
 	at       sharding.Instant
 	worker   sharding.Member
+	grant    uint64        // the log index at which it got the shard, or 0 if that is unknown
 	survived time.Duration // how long it ran the shard; 0 for the first one
 	delay    time.Duration // of its next start
 	wasNew   bool          // the worker was among the newer ones
@@ -94,7 +95,11 @@ func (f *Fleet) adoptQuarantines(now sharding.Instant) {
 	for i := range t.NumShards() {
 		onTrial := t.Owner(i) != 0 && len(t.UnorderedShardsOf(t.Owner(i))) == 1 && f.reasonOf(i) == metadata.ReasonTrial
 		if onTrial || t.Reason(i) == metadata.ReasonQuarantined {
-			f.shards.setDeaths(i, &deaths{count: quarantineAfter, at: now, grantedAt: now, quarantines: 1})
+			d := &deaths{count: quarantineAfter, at: now, grantedAt: now, quarantines: 1}
+			if !onTrial {
+				d.grant = t.GrantedAt(i)
+			}
+			f.shards.setDeaths(i, d)
 		}
 	}
 }
@@ -142,6 +147,7 @@ func (f *Fleet) countDeath(now sharding.Instant, s *session, held []uint32) {
 		d := cmp.Or(f.shards.deaths[i], &deaths{first: f.t.Cluster().Index(), grantedAt: s.calledAt})
 		d.count++
 		d.at, d.worker, d.survived = now, s.member, max(s.calledAt.Sub(d.grantedAt), 0)
+		d.grant = f.t.GrantedAt(i)
 		d.sudden++
 		if d.survived >= s.lease {
 			d.sudden = 0
@@ -222,11 +228,11 @@ func (f *Fleet) Quarantined(i uint32) bool {
 	return d != nil && d.quarantines > 0
 }
 
-// JoinedInQuarantine reports whether a worker has joined since a quarantined shard last started.
+// JoinedInQuarantine reports whether a worker has joined since the last fatal start of a quarantined shard.
 func (f *Fleet) JoinedInQuarantine(who sharding.Member) bool {
 	_, s := f.sessionOf(who)
 	return s != nil && slices.ContainsFunc(f.shards.isolated, func(i uint32) bool {
-		return f.Quarantined(i) && s.since > f.shards.deaths[i].grantedAt
+		return f.Quarantined(i) && s.index > f.shards.deaths[i].grant
 	})
 }
 

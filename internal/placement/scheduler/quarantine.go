@@ -15,8 +15,8 @@ import (
 //   - While a shard is in quarantine, or about to be, one worker without shards is the spare, which is no candidate.
 //     Quarantined shards start only there, one at a time.
 //
-// If no worker is empty, as after a deploy, the spare is one that has joined since a quarantined shard last started,
-// and it is evacuated. So each start that kills the spare takes a new process, and if nothing restarts the dead
+// If no worker is empty, as after a deploy, the spare is one that has joined since a quarantined shard's last fatal
+// start, and it is evacuated. So each start that kills the spare takes a new process, and if nothing restarts the dead
 // ones, the fleet does not shrink further.
 
 const (
@@ -43,7 +43,13 @@ func (q *quarantine) chooseSpare() bool {
 	q.checked, q.hosts.spare = v.Cluster().Index(), sharding.Member{}
 	workers, isolated := q.hosts.findCandidates(v.Living()), v.Fleet.Isolated()
 	// The other shards come first.
-	if len(isolated) > 0 && (len(workers)-1)*int(v.WorkerSettings().MaxShards) >= int(v.NumShards())-len(isolated) {
+	others := int(v.NumShards())
+	for _, i := range isolated {
+		if v.Fleet.Quarantined(i) {
+			others--
+		}
+	}
+	if len(isolated) > 0 && (len(workers)-1)*int(v.WorkerSettings().MaxShards) >= others {
 		if slices.Contains(workers, before) {
 			workers = slices.Insert(workers, 0, before)
 		}
