@@ -148,9 +148,11 @@ func retryAfter(h http.Header) time.Duration {
 func (n *node) foreignFailure(status int) *failure {
 	text := fmt.Sprintf("%s answered with status %d, but not as a Drover node does: check the address and any proxy",
 		n.host, status)
-	switch {
-	case status == http.StatusTooManyRequests:
+	if status == http.StatusTooManyRequests {
 		return notSent("%s answered with status %d", n.host, status)
+	}
+	n.leave()
+	switch {
 	case status >= 300 && status < 500 && status != http.StatusRequestTimeout:
 		if !n.isSeed && status != http.StatusRequestEntityTooLarge {
 			return n.stranger(text)

@@ -133,6 +133,25 @@ func TestNetworkLeavesANodeThatIsCutOff(t *testing.T) {
 	})
 }
 
+// The name has moved, and the proxy at its old address keeps the connections open.
+func TestNetworkLeavesAProxyWithoutNodes(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int{http.StatusNotFound, http.StatusBadGateway} {
+		t.Run(http.StatusText(status), func(t *testing.T) {
+			eachCaller(t, func(t *testing.T, c *caller) {
+				old, moved := serveOn(t, c.listener, healthy), serveOn(t, listenAt(t, "127.0.0.2", c.port), healthy)
+				c.reaches(old, "at first")
+				c.resolveTo("127.0.0.2")
+				old.become(func(w http.ResponseWriter, _ *http.Request) bool {
+					http.Error(w, "no route", status)
+					return true
+				})
+				c.reaches(moved, "at the new address")
+			})
+		})
+	}
+}
+
 func TestNetworkOutlastsTheNameService(t *testing.T) {
 	eachCaller(t, func(t *testing.T, c *caller) {
 		closes := func(w http.ResponseWriter, _ *http.Request) bool {

@@ -23,6 +23,7 @@ from ._query import Match, MatchPage, Query, index_path, match_of
 from ._routing import (
     NO_RESPONSE,
     NOT_SENT,
+    PROBLEM,
     Call,
     Result,
     Router,
@@ -461,7 +462,9 @@ class AsyncClient:
     def _failed(self, call: Call, target: Target, result: Result, stream: bool = False) -> float:
         """Is `call.failed`, and leaves a given address that is silent or unavailable, as it may stand for several."""
         unavailable = result.status == 503 and not result.value.get("overloaded")
-        if target.address in self._router.addresses and (unavailable or result.status in (NOT_SENT, NO_RESPONSE)):
+        foreign = result.status != 429 and not str(result.value.get("type")).startswith(PROBLEM)
+        silent = result.status in (NOT_SENT, NO_RESPONSE)
+        if target.address in self._router.addresses and (unavailable or foreign or silent):
             self._pool.leave(target.address, LEAVE_INTERVAL)
         return call.failed(target, result, asyncio.get_running_loop().time(), stream)
 

@@ -74,7 +74,7 @@ export declare class Transport {
     exchange(peer: Peer, options: Request, read?: BodyReader): Exchange;
     close(): void;
 }
-/** Leaves a configured address that is silent or unavailable. */
+/** Leaves a configured address that is silent or unavailable, or at which only a proxy answers. */
 export declare function leaveAfter(peer: Peer, result: Result): void;
 export declare function avoid(peer: Peer): void;
 export declare function isReachable(peer: Peer): boolean;

@@ -249,10 +249,13 @@ function authorization(token) {
         throw new TypeError("the token must be printable ASCII, without a line end");
     return token ? { Authorization: `Bearer ${token}` } : {};
 }
-/** Leaves a configured address that is silent or unavailable. */
+/** Leaves a configured address that is silent or unavailable, or at which only a proxy answers. */
 export function leaveAfter(peer, result) {
     const unavailable = result.kind === "problem" && result.problem.status === 503 && !result.problem.overloaded;
-    if (unavailable || result.kind === "lost")
+    const foreign = result.kind === "problem" &&
+        result.problem.status !== 429 &&
+        !String(result.problem.type).startsWith("urn:drover:");
+    if (unavailable || foreign || result.kind === "lost")
         peer.leave(LEAVE_INTERVAL_MS);
 }
 /** Repeats a path that has escapes, so that the node notices if a proxy decodes and resolves it. */
