@@ -77,11 +77,11 @@ func (e *pairing) evict(x *offer, b int) (first *offer, count int) {
 		for r := range e.limits {
 			lacking[r] -= y.amount[r]
 		}
-		e.add(y.shard, y.alternative, 1) // so that the next one needs room of its own
+		e.addLoad(y.shard, y.alternative, 1) // so that the next one needs room of its own
 		added = append(added, y)
 	}
 	for _, y := range added {
-		e.add(y.shard, y.alternative, -1)
+		e.addLoad(y.shard, y.alternative, -1)
 	}
 	if len(added) == 0 || slices.Max(lacking[:]) > 0 {
 		return nil, 0

@@ -197,3 +197,46 @@ func TestLostFiguresDoNotLiftAHardLimit(t *testing.T) {
 	m.settle(20)
 	assert.EqualValues(t, 0, m.s.Owners[2], "figures that never return must not keep it down")
 }
+
+func TestAnOversizedShardMovesIfItFitsElsewhere(t *testing.T) {
+	m := newModel(hardLimit(0), 2, []uint32{0, 0, 1}, metricX([]uint32{1200, 100, 100}))
+	m.policy.Limit[0].Most = func(n *pluginapi.Node) uint64 { return []uint64{1000, 8000}[number(n)] }
+	assert.Equal(t, 1, movesOf(m.policy, m.s)[0].Target)
+}
+
+func TestNoShardLeavesForOneThatIsStopping(t *testing.T) {
+	m := newModel(hardLimit(1000), 2, append(inTurn(2, 12), 0), metricX(append(times(12, 100), 1200)))
+	m.s.Busy = []pluginapi.Busy{{Shard: 12, Target: pluginapi.NoTarget}}
+	assert.Empty(t, movesOf(m.policy, m.s))
+}
+
+func TestTrialMovesDoNotFillTheTableOfASpread(t *testing.T) {
+	for nodes := 10; nodes < 30; nodes++ {
+		p := hardLimit(1000)
+		p.Spread = []Spread{{Shards: only(uint32(nodes - 1))}}
+		owners := append(inTurn(nodes, 4*nodes), times(8, none)...)
+		m := newModel(p, nodes, owners, metricX(append(times(4*nodes, 100), times(8, 850)...)))
+		assert.True(t, m.step(), nodes)
+	}
+}
+
+func TestTheWaitForLostFiguresEndsWithoutRebalances(t *testing.T) {
+	m := newModel(hardLimit(1000), 1, []uint32{0, 0, 0}, metricX(times(3, 10)))
+	m.step()
+	m.s.Load.Metrics[0].Values[0], m.s.Owners[2] = pluginapi.UnknownLoad, none
+	m.allocate()
+	assert.Equal(t, none, m.s.Owners[2])
+	m.s.Now += lostWait
+	m.allocate()
+	assert.EqualValues(t, 0, m.s.Owners[2])
+}
+
+func TestOnlyTheFiguresOfAHardLimitDelayAnAllocation(t *testing.T) {
+	p := hardLimit(1000)
+	p.Balance = []Load{{Of: "y"}}
+	m := newModel(p, 1, []uint32{0, 0}, metricX(times(2, 10)), pluginapi.ShardMetric{Name: "y", Values: times(2, 10)})
+	m.step()
+	m.s.Load.Metrics[1].Values[0], m.s.Owners[1] = pluginapi.UnknownLoad, none
+	m.allocate()
+	assert.EqualValues(t, 0, m.s.Owners[1])
+}

@@ -14,6 +14,9 @@ func (t *state) readLimits() {
 		t.addLimit(c)
 	}
 	for _, hard := range [...]bool{true, false} {
+		if !hard {
+			t.unknownHard = slices.Clone(t.unknown)
+		}
 		for i, l := range t.Limit {
 			if l.Hard == hard {
 				c := t.readLimit(l)

@@ -13,6 +13,7 @@ import (
 type memo struct {
 	// For missing figures.
 	known, waitUntil uint64
+	at               uint64 // of the last rebalance, under a hard limit; none ends the wait while they are paused
 	lost             bool
 
 	// For pairs.
@@ -65,7 +66,7 @@ func (m *memo) encode(s *pluginapi.Snapshot) []byte {
 		return nil
 	}
 	b := appendNumbers(nil, uint64(len(s.Owners)), m.known, m.waitUntil, bit(m.lost), m.failures, m.pausedUntil,
-		bit(m.pairsFirst), m.quietCalls, m.forgetAt)
+		bit(m.pairsFirst), m.quietCalls, m.forgetAt, m.at)
 	for _, shard := range m.moved {
 		b = appendNumbers(b, uint64(shard))
 	}
@@ -80,11 +81,12 @@ func (m *memo) encode(s *pluginapi.Snapshot) []byte {
 }
 
 func readMemo(s *pluginapi.Snapshot) memo {
-	var v [9]uint64
+	var v [10]uint64
 	header, rest, _ := strings.Cut(string(s.Memo), "\n")
 	moved := cutNumbers(header, v[:])
 	m := memo{known: v[1], waitUntil: v[2], lost: v[3] != 0, failures: min(v[4], mostFailures), pausedUntil: v[5]}
 	m.pairsFirst, m.quietCalls, m.forgetAt = v[6] != 0, min(v[7], settledCalls), v[8]
+	m.at = v[9]
 	for moved != "" {
 		moved = cutNumbers(moved, v[1:2])
 		m.moved = append(m.moved, uint32(v[1]))

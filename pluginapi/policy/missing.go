@@ -31,9 +31,8 @@ func (t *state) awaitFigures() {
 
 // closeUnknown keeps an allocation off the nodes that may be at a hard limit, while the policy waits for lost figures.
 func (t *state) closeUnknown() {
-	isMeasured := func(l Limit) bool { return l.Hard && l.Of != Shards }
-	for n := 0; t.memo.lost && n < len(t.unknown); n++ {
-		if t.unknown[n] && slices.ContainsFunc(t.Limit, isMeasured) {
+	for n := 0; t.memo.lost && t.s.Now < t.memo.at+lostWait && n < len(t.unknown); n++ {
+		if t.unknown[n] && t.unknownHard[n] {
 			t.fails[n] |= closed
 		}
 	}

@@ -25,6 +25,9 @@ func (t *search) plan(limits pluginapi.MoveLimits) pluginapi.Plan {
 	}
 	moves = append(moves, more...)
 	t.remember(moves)
+	if t.hard != 0 || t.memo.lost {
+		t.memo.at = t.s.Now
+	}
 	return pluginapi.Plan{Moves: moves, Memo: t.memo.encode(t.s)}
 }
 

@@ -85,6 +85,7 @@ type state struct {
 	lacks         []uint32 // by node, a bit for each load without a share there, unless that is all of them
 	lacked        uint32   // those bits of all nodes
 	unknown       []bool   // by node, whether the policy waits for a figure of its shards
+	unknownHard   []bool   // likewise, of a hard limit
 	known         uint64   // how many figures of metrics the shards have
 	memo          memo
 	common        uint32   // the rules for all shards

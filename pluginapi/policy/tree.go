@@ -289,6 +289,14 @@ func (t *search) update(n int) {
 
 // add gives a node a shard, or with a sign of -1 takes it away.
 func (t *search) add(shard uint32, n int, sign int64) {
+	for k := range t.spreads {
+		t.spreads[k].add(shard, n, sign)
+	}
+	t.addLoad(shard, n, sign)
+}
+
+// addLoad is add without the spreads, whose tables have room for only one move of each shard.
+func (t *search) addLoad(shard uint32, n int, sign int64) {
 	t.p.Counts[n] += int(sign)
 	for r := range t.loads {
 		c := &t.loads[r]
@@ -299,9 +307,6 @@ func (t *search) add(shard uint32, n int, sign int64) {
 	}
 	for r := range t.limits {
 		t.limits[r].used[n] += sign * t.limits[r].of(shard)
-	}
-	for k := range t.spreads {
-		t.spreads[k].add(shard, n, sign)
 	}
 	t.update(n)
 }

@@ -64,7 +64,7 @@ func (r *Rules) limits() *decision.Limits {
 		return u.counted
 	}
 	v.Charge(int(r.shards), CostOfInput/4)
-	nodes := slices.Repeat([]int{pluginapi.NoTarget}, int(v.Cluster().NumSlots()))
+	nodes := slices.Repeat([]int{pluginapi.NoTarget}, v.Cluster().NumSlots())
 	for _, slot := range v.Slots() {
 		nodes[slot] = r.nodeOf(v.Cluster().MemberAt(slot))
 	}
@@ -127,17 +127,30 @@ func (r *Rules) waitsForRoom(i uint32, members []sharding.Member) string {
 			limit = cmp.Or(limit, "it waits for room on a node, under the policy's hard "+exceeded)
 		}
 	}
-	if limit != "" && r.limits().IsOversized(i) {
-		limit += ", which its last figure exceeds on every node"
+	if limit != "" && r.isOversized(i) {
+		limit += ", which its last figure exceeds on every permitted node"
 	}
 	return limit
+}
+
+// isOversized reports whether there are permitted members, and a shard alone exceeds a limit on each.
+func (r *Rules) isOversized(i uint32) (oversized bool) {
+	for _, who := range r.view.Living() {
+		if n := r.nodeOf(who); n != pluginapi.NoTarget && !r.forbids(i, who) {
+			if r.limits().FitsAlone(i, n) {
+				return false
+			}
+			oversized = true
+		}
+	}
+	return oversized
 }
 
 // retryOversized forgets the metrics of a waiting shard that would not even fit an empty node. Only an owner can
 // correct them, so one spike would otherwise keep it down for good.
 func (s *Scheduler) retryOversized(i uint32, p *pendingAllocation) {
 	switch now := s.view.Now(); {
-	case !s.rules.hasLimits() || !s.rules.limits().IsOversized(i):
+	case !s.rules.hasLimits() || !s.rules.isOversized(i):
 		p.forgetAt = 0
 	case p.forgetAt == 0:
 		p.forgetAt = now.Add(oversizedWait)

@@ -115,11 +115,9 @@ func (ls *Limits) Exceeded(shard uint32, node int) string {
 	return ""
 }
 
-// IsOversized reports whether a shard alone exceeds some limit on every node.
-func (ls *Limits) IsOversized(shard uint32) bool {
-	return slices.ContainsFunc(ls.list, func(l limit) bool {
-		return !slices.ContainsFunc(l.most, func(most uint64) bool { return l.of(shard) <= most })
-	})
+// FitsAlone reports whether a shard would be within the limits of a node without other shards.
+func (ls *Limits) FitsAlone(shard uint32, node int) bool {
+	return !slices.ContainsFunc(ls.list, func(l limit) bool { return l.of(shard) > l.most[node] })
 }
 
 // LacksFigures reports whether a hard limit has no figure at all, or none for a shard that a node owns.
