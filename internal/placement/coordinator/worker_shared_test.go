@@ -78,6 +78,68 @@ func TestWorkersAreHealthySoonAfterASharedOutage(t *testing.T) {
 	}
 }
 
+// flap fails the health checks of some workers for every other period, and returns how many shards have moved.
+func (r *workerRig) flap(period time.Duration, times int, ws ...*testWorker) (moves int) {
+	t := r.m.state.Type("t")
+	for k := range 2 * times {
+		for _, w := range ws {
+			w.call.Unhealthy, w.nextAt = []string{"no database", ""}[k%2], 0
+		}
+		before := t.Cluster().Index()
+		r.run(period)
+		for i := range t.NumShards() {
+			if t.GrantedAt(i) > before {
+				moves++
+			}
+		}
+	}
+	return moves
+}
+
+func TestWorkerThatKeepsRelapsingIsHeldBack(t *testing.T) {
+	for _, c := range []struct {
+		period, back time.Duration
+		moves        int
+	}{
+		{time.Second, 20 * time.Second, 45}, {30 * time.Second, 40 * time.Second, 75},
+		{3 * time.Minute, 5 * time.Minute, 165}, // it returns five times, the last after 160 s
+	} {
+		r := newWorkerRig(t, 60, nil)
+		w := r.establish(4)[0]
+		assert.LessOrEqual(t, r.flap(c.period, max(int(5*time.Minute/c.period), 8), w), c.moves, "%v", c)
+		assert.Zero(t, w.shards())
+		took := c.period + r.until(func() bool { return w.shards() > 0 })
+		assert.InDelta(t, c.back.Seconds(), took.Seconds(), 6, "%v", c)
+
+		r.run(6 * time.Minute)
+		r.flap(time.Second, 1, w)
+		r.run(workerLease)
+		status, _ := r.m.Workers("t")
+		assert.Empty(t, status[0].Unhealthy, "its relapses are forgotten")
+	}
+}
+
+func TestRelapsesDoNotKeepShardsOnAnotherUnhealthyWorker(t *testing.T) {
+	r := newWorkerRig(t, 60, nil)
+	ws := r.establish(4)
+	ws[0].call.Unhealthy, ws[0].nextAt = "disk full", 0
+	r.flap(time.Second, 30, ws[1])
+	assert.Zero(t, ws[0].shards())
+}
+
+func TestSharedOutagesHoldNoWorkerBack(t *testing.T) {
+	r := newWorkerRig(t, 60, nil)
+	ws := r.establish(4)
+	for range 6 {
+		assert.Zero(t, r.flap(3*time.Second, 1, ws...))
+		r.run(workerLease)
+		status, _ := r.m.Workers("t")
+		for _, w := range status {
+			assert.Empty(t, w.Unhealthy)
+		}
+	}
+}
+
 // callbackWorker applies all its shards in one callback, which takes some time, and never overlaps with the next.
 type callbackWorker struct {
 	call                workerapi.Call

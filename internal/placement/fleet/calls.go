@@ -44,7 +44,7 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 	}
 	f.leases.Heard(who, now)
 	s.leaving, s.gone = s.leaving || c.State == workerapi.Leaving, s.gone || c.State == workerapi.Gone
-	s.health.reported = workerapi.Printable(c.Unhealthy)
+	s.health.report(now, workerapi.Printable(c.Unhealthy))
 	f.settleName(now, n, s, seen)
 	f.reviewShards(now, n, s, c, seen)
 	f.enterLoad(now, n, s, c)

@@ -94,7 +94,8 @@ func (f *Fleet) changeWorker(now sharding.Instant, n uint32, c *protocol.WorkerC
 		c.Ending = append(c.Ending, s.member)
 	}
 	if s.health.pending(now, s.lease) {
-		c.Health = append(c.Health, protocol.SetHealth{Member: s.member, Conditions: s.health.change(now, f.t.Name())})
+		conditions := s.health.change(now, s.lease, f.t.Name())
+		c.Health = append(c.Health, protocol.SetHealth{Member: s.member, Conditions: conditions})
 	}
 	return 0
 }

@@ -172,6 +172,9 @@ func (f *Fleet) Review(now sharding.Instant) {
 		if f.shared.active {
 			s.health.pardon(now)
 		}
+		if f.shared.most {
+			s.health.probation = 0
+		}
 		if f.expired(s, now) || s.health.pending(now, s.lease) {
 			f.pending.workers[n] = struct{}{}
 		}

@@ -11,8 +11,9 @@ import (
 )
 
 // A worker is unhealthy while it says so, or for a penalty after it has failed to run too many shards. It would
-// otherwise stay the emptiest, and attract them. It is healthy again no sooner than a lease after it became unhealthy,
-// so that a check that flaps moves shards at a bounded rate. shared.go has the exceptions for a fault that many share.
+// otherwise stay the emptiest, and attract them. It is healthy again no sooner than a lease after it became unhealthy.
+// After a relapse, its check also has to pass for some time without a break, so that one that flaps soon moves no more
+// shards. shared.go has the exceptions for a fault that many share.
 
 const (
 	// minFailures is how many failures make a worker unhealthy. It takes as many as the worker runs shards, if that is
@@ -24,6 +25,8 @@ const (
 	// The penalty doubles each time, unless the worker has not failed for maxPenalty after the last one.
 	minPenalty = time.Minute
 	maxPenalty = 16 * time.Minute
+	// relapseWindow is how soon after its recovery a worker's fault counts as a relapse. It also bounds the probation.
+	relapseWindow = 5 * time.Minute
 )
 
 type health struct {
@@ -41,12 +44,24 @@ type health struct {
 	penaltyUntil sharding.Instant
 	why          string // the reason for the penalty
 
+	reportedAt   sharding.Instant // when a call last had a reason
+	relapseUntil sharding.Instant // a fault before then is a relapse
+	probation    time.Duration    // for which no call must have had one; two leases after a relapse, and then doubling
+
 	unhealthy bool             // as the log has it, or is about to
 	changedAt sharding.Instant // when that last changed
 }
 
 func (h *health) adopt(conditions protocol.Conditions, now sharding.Instant) {
 	h.unhealthy, h.changedAt = len(conditions) > 0, now
+}
+
+// report follows a call.
+func (h *health) report(now sharding.Instant, reason string) {
+	h.reported = reason
+	if reason != "" {
+		h.reportedAt = now
+	}
 }
 
 func (h *health) noteFailure(now sharding.Instant, reason string, running int, ofStart bool) {
@@ -85,16 +100,22 @@ func (h *health) reason(now sharding.Instant) string {
 // pending reports whether the log is to be changed.
 func (h *health) pending(now sharding.Instant, lease time.Duration) bool {
 	if h.unhealthy {
-		return h.reason(now) == "" && now.Sub(h.changedAt) >= lease
+		return h.reason(now) == "" && now.Sub(h.changedAt) >= lease && now.Sub(h.reportedAt) >= h.probation
 	}
 	return h.reason(now) != ""
 }
 
 // change returns the conditions for the log, which must be pending.
-func (h *health) change(now sharding.Instant, t sharding.TypeName) protocol.Conditions {
+func (h *health) change(now sharding.Instant, lease time.Duration, t sharding.TypeName) protocol.Conditions {
 	h.unhealthy, h.changedAt = !h.unhealthy, now
 	if !h.unhealthy {
+		h.relapseUntil = now.Add(relapseWindow)
 		return nil
+	}
+	if now < h.relapseUntil && h.worked {
+		h.probation = min(2*max(h.probation, lease), relapseWindow)
+	} else {
+		h.probation = 0
 	}
 	return protocol.Conditions{{Fault: protocol.FaultService, Type: t, Message: metadata.Clip(h.reason(now))}}
 }

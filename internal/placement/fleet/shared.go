@@ -12,6 +12,7 @@ import (
 //   - A worker keeps its shards for healthGrace after it has become unhealthy.
 //   - Once half of the workers are unhealthy, and at least two, the fault counts as shared, and health moves nothing.
 //     That ends when all are healthy, or after sharedTimeout with a healthy worker.
+//   - While over half are unhealthy, none is on probation for a relapse.
 //
 // Only workers that have run shards count, because those of a bad release may never become healthy.
 
@@ -23,6 +24,7 @@ const (
 // sharedFault is the health of the fleet, as of the last review.
 type sharedFault struct {
 	widespread bool             // half of the workers are unhealthy
+	most       bool             // over half are
 	until      sharding.Instant // the fault counts as shared until then
 	active     bool
 	activeAt   sharding.Instant // when it last was
@@ -53,7 +55,7 @@ func (f *Fleet) reviewSharedFault(now sharding.Instant) {
 	}
 	active := now < x.until
 	f.changed = f.changed || active != x.active
-	x.widespread, x.active = widespread, active
+	x.widespread, x.most, x.active = widespread, 2*unhealthy > worked, active
 	if active {
 		x.activeAt = now
 	}
