@@ -306,6 +306,44 @@ func TestQuarantineEndsAfterADeployThatRemovesTheSpareLast(t *testing.T) {
 	}
 }
 
+func TestNoWorkerIsEmptiedDuringATrial(t *testing.T) {
+	for _, newLeader := range []bool{false, true} {
+		r := newDeathRig(t, 60, 4)
+		r.deadly, r.after = []uint32{7}, 2*time.Second
+		r.awaitNames(1)
+		r.play(3*time.Minute, func() bool { return r.deaths == 6 })
+		r.play(15*time.Second, nil)
+		r.establish(2)
+		r.restarts, r.deaths = false, 0
+		r.play(3*time.Minute, func() bool { return !r.record(7).Owner.IsZero() })
+		if newLeader {
+			r.failOver()
+		}
+		r.play(10*time.Minute, nil)
+		assert.Equal(t, 1, r.deaths, "no process has joined since that trial began")
+		assert.Equal(t, 59, r.running())
+	}
+}
+
+func TestSpareThatIsUnhealthyDuringATrialStaysTheSpare(t *testing.T) {
+	for _, newWorker := range []bool{false, true} {
+		r := newDeathRig(t, 60, 4)
+		r.deadly, r.after = []uint32{7}, 40*time.Second
+		r.awaitNames(1)
+		r.establish(1)
+		r.play(5*time.Minute, func() bool { return !r.record(7).Owner.IsZero() })
+		r.play(time.Second, nil)
+		r.harmed = 0
+		isSpare := func(w *testWorker) bool { return w.call.Member("t") == r.record(7).Owner }
+		r.flap(time.Second, 1, r.workers[slices.IndexFunc(r.workers, isSpare)])
+		if newWorker {
+			r.add("")
+		}
+		r.play(2*time.Minute, nil)
+		assert.Zero(t, r.harmed, "with a new worker: %v", newWorker)
+	}
+}
+
 func TestSuspectGetsTheOnlyWorkerWithRoom(t *testing.T) {
 	r := newLimitedDeathRig(t, 4, 4, 1)
 	r.deadly = []uint32{0}

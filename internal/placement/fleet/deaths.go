@@ -228,11 +228,12 @@ func (f *Fleet) Quarantined(i uint32) bool {
 	return d != nil && d.quarantines > 0
 }
 
-// JoinedInQuarantine reports whether a worker has joined since the last fatal start of a quarantined shard.
+// JoinedInQuarantine reports whether a worker has joined since the last fatal start of a quarantined shard that has no
+// owner. One that has an owner needs no worker yet, and may just have killed it.
 func (f *Fleet) JoinedInQuarantine(who sharding.Member) bool {
 	_, s := f.sessionOf(who)
 	return s != nil && slices.ContainsFunc(f.shards.isolated, func(i uint32) bool {
-		return f.Quarantined(i) && s.index > f.shards.deaths[i].grant
+		return f.Quarantined(i) && f.t.Owner(i) == 0 && s.index > f.shards.deaths[i].grant
 	})
 }
 

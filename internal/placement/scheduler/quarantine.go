@@ -53,7 +53,11 @@ func (q *quarantine) chooseSpare() bool {
 		if slices.Contains(workers, before) {
 			workers = slices.Insert(workers, 0, before)
 		}
-		k := slices.IndexFunc(workers, func(who sharding.Member) bool { return q.isEmpty(who) && q.canBeSpare(who) })
+		// The worker of a trial comes first, even if it was unhealthy for a while. It would otherwise get sound shards.
+		k := slices.IndexFunc(workers, func(who sharding.Member) bool { return q.isTrying(who) && q.canBeSpare(who) })
+		if k < 0 {
+			k = slices.IndexFunc(workers, func(who sharding.Member) bool { return q.isEmpty(who) && q.canBeSpare(who) })
+		}
 		if k < 0 && !v.Cluster().Paused() {
 			k = slices.IndexFunc(workers, func(who sharding.Member) bool {
 				return v.Fleet.JoinedInQuarantine(who) && q.canBeSpare(who)
@@ -66,11 +70,14 @@ func (q *quarantine) chooseSpare() bool {
 	return q.hosts.spare != before
 }
 
-// isEmpty reports whether a worker has no shard, or only a quarantined one.
 func (q *quarantine) isEmpty(who sharding.Member) bool {
+	return len(q.view.UnorderedShardsOf(q.view.Cluster().SlotOf(who))) == 0
+}
+
+// isTrying reports whether a worker's only shard is a quarantined one.
+func (q *quarantine) isTrying(who sharding.Member) bool {
 	v, slot := q.view, q.view.Cluster().SlotOf(who)
-	n := len(v.UnorderedShardsOf(slot))
-	return n == 0 || n == 1 && v.Fleet.Quarantined(v.ShardsOf(slot)[0])
+	return len(v.UnorderedShardsOf(slot)) == 1 && v.Fleet.Quarantined(v.ShardsOf(slot)[0])
 }
 
 func (q *quarantine) canBeSpare(who sharding.Member) bool {
@@ -90,7 +97,7 @@ func (q *quarantine) preallocate(a assigner, shards []uint32) (others []uint32) 
 	if v.Fleet == nil || len(v.Fleet.Isolated()) == 0 {
 		return shards
 	}
-	free := !spare.IsZero() && len(v.UnorderedShardsOf(v.Cluster().SlotOf(spare))) == 0
+	free := !spare.IsZero() && q.isEmpty(spare)
 	for _, i := range shards {
 		switch {
 		case !v.Fleet.Quarantined(i):
