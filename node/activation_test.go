@@ -170,16 +170,16 @@ func testLostNodeHoldsUpTheVersion(t *testing.T) {
 	require.Eventually(t, func() bool { return len(leader.data.Members()) == 2 }, patience, poll, "its lease lapses")
 	require.Eventually(t, func() bool { return follower.says(t, leader, name) }, patience, poll)
 
-	lost.faults.Heal()
+	lost.faults.Heal() // the leader may yield now, if the follower hears the node first
 	f.settled()
-	require.Eventually(t, func() bool { return follower.says(t, leader) }, patience, poll)
+	require.Eventually(t, func() bool { return follower.says(t, f.leader()) }, patience, poll)
 	require.NoError(t, f.stop(lost))
-	require.Eventually(t, func() bool { return follower.says(t, leader, name) }, patience, poll)
+	require.Eventually(t, func() bool { return follower.says(t, f.leader(), name) }, patience, poll)
 	v, err := follower.admin.Upgrade(t.Context())
 	require.NoError(t, err)
 	assert.Contains(t, v.WaitsFor[0].Why, "start it again, or drover cluster forget "+string(name))
 	require.Eventually(t, func() bool { return follower.admin.Forget(t.Context(), name) == nil }, patience, poll,
 		"once its lease has lapsed")
-	require.Eventually(t, func() bool { return follower.says(t, leader) }, patience, poll)
+	require.Eventually(t, func() bool { return follower.says(t, f.leader()) }, patience, poll)
 	follower.activated(t)
 }

@@ -28,6 +28,10 @@ func testFindingsAreEnforced(t *testing.T) {
 	a := f.start(c)
 	f.settled()
 	a.add(t, accountOn(3), 1)
+	require.Eventually(t, func() bool { // the first node offers that default once it knows the cluster version
+		all, err := a.strategies.All(t.Context())
+		return err == nil && all[0].Policy.Enforce
+	}, patience, poll)
 	swap := func(name string, r httpapi.SwapRequest) (err error) {
 		r.Type = "ledger"
 		r.Module, err = os.ReadFile(smallModule(t, name))
