@@ -28,10 +28,7 @@ func testFindingsAreEnforced(t *testing.T) {
 	a := f.start(c)
 	f.settled()
 	a.add(t, accountOn(3), 1)
-	require.Eventually(t, func() bool { // the first node offers that default once it knows the cluster version
-		all, err := a.strategies.All(t.Context())
-		return err == nil && all[0].Policy.Enforce
-	}, patience, poll)
+	a.awaitEnforcement(t)
 	swap := func(name string, r httpapi.SwapRequest) (err error) {
 		r.Type = "ledger"
 		r.Module, err = os.ReadFile(smallModule(t, name))
@@ -103,6 +100,7 @@ func testGoalOnACluster(t *testing.T) {
 	c := f.config("a")
 	a := f.start(c)
 	f.settled()
+	a.awaitEnforcement(t)
 	for shard := range sharding.ShardID(4) {
 		a.add(t, accountOn(shard), 1)
 	}
@@ -135,4 +133,13 @@ func testGoalOnACluster(t *testing.T) {
 	for _, name := range []string{"failing", "distance_ratio", "violations"} {
 		assert.Contains(t, page, "drover_strategy_goal_"+name+`{type="ledger"} 0`+"\n")
 	}
+}
+
+// awaitEnforcement waits for the default of on_finding, which a first node offers once it knows the cluster version.
+func (m *member) awaitEnforcement(t *testing.T) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		all, err := m.strategies.All(t.Context())
+		return err == nil && all[0].Policy.Enforce
+	}, patience, poll)
 }
