@@ -190,8 +190,9 @@ func TestNodeThatIsCutOffHoldsNoCall(t *testing.T) {
 			}
 			return rpc.ErrNotLeader
 		})
-		known := time.Now().Add(time.Second)
-		r.CutOff = func() bool { return !time.Now().Before(known) }
+		cutAt := time.Now().Add(time.Second)
+		r.CutOff = func() bool { return !time.Now().Before(cutAt) }
+		known := cutAt
 		for _, hang := range []bool{true, true, false} { // the first call is under way when the node finds out
 			hangs.Store(hang)
 			_, err := r.Call(t.Context(), "t", callOf(1, 0))
