@@ -15,7 +15,7 @@ import (
 // forbids a fused multiply-add. So every language and processor gets the same bits.
 
 // A call may take so many steps. At about 600 units of fuel each in Go, that is half of the default's fixed part.
-const baseSteps, stepsPerNode = 40_000, 40
+const baseSteps, stepsPerNode = 40_000, 36
 
 // plainStep is the weight of a step with two loads or limits. Further terms make a step cost more, so there are fewer.
 const plainStep = 7
