@@ -73,6 +73,17 @@ func TestMeasureQuality(t *testing.T) {
 			"over %.2f -> %.2f", name, len(c[0]), c[0], c[1], c[2].mean(), c[3].mean(), c[4].mean(), c[5].mean(),
 			slices.Max(c[5]), slices.Max(c[6]), slices.Max(c[7]), c[8].mean(), c[9].mean())
 	}
+	var roomy, full sample
+	for _, fill := range append(fills, 1) {
+		reached := rows[fmt.Sprint("fill ", fill)][1]
+		if fill <= 0.93 {
+			roomy = append(roomy, reached...)
+		} else {
+			full = append(full, reached...)
+		}
+	}
+	require.Less(t, roomy.mean(), 1.07)
+	require.Less(t, full.mean(), 1.2)
 }
 
 func TestMeasureScale(t *testing.T) {
