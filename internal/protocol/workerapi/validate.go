@@ -110,17 +110,17 @@ func (c *Call) checkTags() error {
 }
 
 func (c *Call) checkGrants() error {
-	if n := len(c.Running) + len(c.Busy) + len(c.Failed); n > MaxGrants {
-		return fmt.Errorf("running, busy and failed have %d shards: want at most %d", n, MaxGrants)
+	all := slices.Concat(c.Running, c.Busy, c.Failed, c.Preparing, c.Prepared)
+	if len(all) > MaxGrants {
+		return fmt.Errorf("the lists have %d shards: want at most %d", len(all), MaxGrants)
 	}
-	all := slices.Concat(c.Running, c.Busy, c.Failed)
 	slices.SortFunc(all, Compare)
 	for k, g := range all {
 		if g[0] >= sharding.MaxShards || g[1] == 0 || g[1] > MaxEpoch {
 			return fmt.Errorf("%v is not a grant: send the shard and the epoch as the reply had them", g)
 		}
 		if k > 0 && all[k-1] == g {
-			return fmt.Errorf("%v is listed twice: a shard is either running, busy or failed", g)
+			return fmt.Errorf("%v is listed twice: a grant belongs in one list", g)
 		}
 	}
 	return nil

@@ -16,7 +16,7 @@ const (
 	MaxWorkers = 4096    // of a type
 	MaxShards  = 20_000  // of a worker
 	MaxCall    = 4 << 20 // bytes of JSON, whatever http.max_body says
-	// MaxGrants bounds the three lists together. A worker may still be stopping as many shards as it has been granted.
+	// MaxGrants bounds a call's lists together. A worker may still be stopping as many shards as it has been granted.
 	MaxGrants  = 2 * MaxShards
 	MaxMetrics = 4
 	MaxName    = 253 // bytes of a name, an address or a zone
@@ -65,11 +65,18 @@ type Call struct {
 	Zone     string            `json:"zone,omitempty" cbor:"5,keyasint,omitempty"`
 	Capacity uint64            `json:"capacity,omitempty" cbor:"6,keyasint,omitempty"` // 0 stands for 100
 	Tags     map[string]string `json:"tags,omitempty" cbor:"7,keyasint,omitempty"`
+	// Names says that it understands Reply.Names, and Prepares that it follows Reply.Prepare.
+	Names    bool `json:"names,omitempty" cbor:"14,keyasint,omitempty"`
+	Prepares bool `json:"prepares,omitempty" cbor:"15,keyasint,omitempty"`
 
 	Running []Grant `json:"running,omitempty" cbor:"8,keyasint,omitempty"`
 	Busy    []Grant `json:"busy,omitempty" cbor:"9,keyasint,omitempty"`    // starting or stopping
 	Failed  []Grant `json:"failed,omitempty" cbor:"10,keyasint,omitempty"` // ended, and never to be started again
 	Error   string  `json:"error,omitempty" cbor:"11,keyasint,omitempty"`  // of the last shard in Failed
+
+	// These answer Reply.Prepare. A preparation that has failed is in Failed.
+	Preparing []Grant `json:"preparing,omitempty" cbor:"16,keyasint,omitempty"`
+	Prepared  []Grant `json:"prepared,omitempty" cbor:"17,keyasint,omitempty"`
 
 	// Unhealthy says why the worker cannot do its work. It is empty if it can.
 	Unhealthy string `json:"unhealthy,omitempty" cbor:"12,keyasint,omitempty"`
@@ -87,6 +94,14 @@ type Reply struct {
 	LeaseMS  int64   `json:"lease_ms" cbor:"4,keyasint,omitempty"` // counts from before the call was sent
 	Run      []Grant `json:"run" cbor:"5,keyasint,omitempty"`
 	Stop     []Grant `json:"stop" cbor:"6,keyasint,omitempty"` // still under the lease
+
+	// Prepare has the shards that are on their way to this worker, each with its present owner's epoch. It grants nothing.
+	Prepare []Grant `json:"prepare,omitempty" cbor:"7,keyasint,omitempty"`
+
+	// Named says that the type's shards have names. Shards is then always sharding.MaxShards.
+	Named bool `json:"named,omitempty" cbor:"8,keyasint,omitempty"`
+	// Names describes those of Run and Prepare that the call has not listed, in up to MaxDescriptions bytes.
+	Names []Description `json:"names,omitempty" cbor:"9,keyasint,omitempty"`
 }
 
 // Incarnation identifies a worker's process in the cluster. It is a hash, so a worker cannot choose that of a node, and

@@ -45,6 +45,10 @@ var (
 		Kind: problem.Throttled, Detail: "the worker calls too often",
 		Hint: "make one call at a time, and at most ten a second",
 	}
+	errUnnamed = &problem.Error{
+		Kind: problem.BadRequest, Detail: "the shards of this type have names, which this worker does not know",
+		Hint: "use a worker library of v0.10.0 or later",
+	}
 )
 
 // Relay is that of one node. It is safe for concurrent use.
@@ -104,8 +108,11 @@ func (r *Relay) Call(ctx context.Context, t sharding.TypeName, c *workerapi.Call
 	r.enqueue(t, p)
 	select {
 	case o := <-p.done:
-		if o.reply.State == workerapi.Throttled {
+		switch o.reply.State {
+		case workerapi.Throttled:
 			return workerapi.Reply{}, errThrottled
+		case workerapi.Unnamed:
+			return workerapi.Reply{}, errUnnamed
 		}
 		return o.reply, o.err
 	case <-ctx.Done():
@@ -167,7 +174,8 @@ func (r *Relay) take(t sharding.TypeName, q *queue, last []*pending, repeat bool
 func sizeOf(c *workerapi.Call) int {
 	const fixed, grant, value = 256, 16, 9
 	return fixed + len(c.Error) + len(c.Unhealthy) + min(len(c.Tags), 1)*workerapi.MaxTagText +
-		grant*(len(c.Running)+len(c.Busy)+len(c.Failed)) + value*len(c.Load)*len(c.Running)
+		grant*(len(c.Running)+len(c.Busy)+len(c.Failed)+len(c.Preparing)+len(c.Prepared)) +
+		value*len(c.Load)*len(c.Running)
 }
 
 func (r *Relay) send(t sharding.TypeName, q *queue) {
