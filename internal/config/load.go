@@ -71,7 +71,7 @@ func Load(o Options) (*Config, error) {
 		entities = Entities
 	}
 	l.resolveStorage(entities)
-	l.defaultWorkerStrategies(o.Types, entities)
+	l.defaultWorkerTypes(o.Types, entities)
 	wrong := map[string]bool{} // what could not be read at all is not judged by its default or zero value too
 	for _, e := range l.errs {
 		wrong[e.Key] = true

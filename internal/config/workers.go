@@ -23,16 +23,28 @@ type Worker struct {
 	MaxShards int
 	StartRate string // such as "5/s"; empty: no limit
 	KeepFor   time.Duration
+
+	Named          bool
+	PrepareTimeout time.Duration
 }
 
 const maxWorkers, maxWorkerShards = 4096, 20_000
 
+// maxNames is the default of shards for a named type.
+const maxNames = 100_000
+
 func defaultWorker() Worker {
-	return Worker{Lease: 10 * time.Second, Timeout: 30 * time.Second, MaxShards: maxWorkerShards}
+	return Worker{
+		Lease: 10 * time.Second, Timeout: 30 * time.Second, MaxShards: maxWorkerShards,
+		PrepareTimeout: 5 * time.Minute,
+	}
 }
 
 // workerKeys are part of the keys of [[type]], like serviceKeys.
 var workerKeys = []key{
+	{name: "worker.named", field: func(c *Config, i int) any { return &c.Types[i].Worker.Named }, example: "false",
+		doc: "The shards are a list of names that you edit, each with its data and its rule. `shards` is then the " +
+			"most names, by default 100000. It cannot change once the type exists."},
 	{name: "worker.lease", field: func(c *Config, i int) any { return &c.Types[i].Worker.Lease },
 		example: `"10s"`, min: int64(time.Second), max: int64(time.Hour),
 		doc: "How long a worker holds its shards without a renewal. Those of a dead worker move after 1.1 leases. " +
@@ -41,6 +53,10 @@ var workerKeys = []key{
 	{name: "worker.timeout", field: func(c *Config, i int) any { return &c.Types[i].Worker.Timeout },
 		example: `"30s"`, min: int64(time.Second), max: int64(day),
 		doc: "How long a shard may take to start or to stop, before it is taken from its worker. Range: 1s to 24h."},
+	{name: "worker.prepare_timeout", field: func(c *Config, i int) any { return &c.Types[i].Worker.PrepareTimeout },
+		example: `"5m"`, min: int64(time.Second), max: int64(day),
+		doc: "How long a worker that prepares shards may take to load one, before or after it gets it. " +
+			"Range: 1s to 24h."},
 	{name: "worker.expect", field: func(c *Config, i int) any { return &c.Types[i].Worker.Expect },
 		example: "0", max: maxWorkers,
 		doc: "While no shard has an owner, wait for this many workers, until none has arrived for a minute. " +
@@ -119,15 +135,19 @@ func (k *checks) workers(i int, kinds []string) {
 		map[string]bool{"load.url": t.Load.URL != ""})
 }
 
-// defaultWorkerStrategies gives builtin:leastshard to the worker types of the file that name no strategy. Under
-// builtin:hash, each worker that comes or goes would move most shards.
-func (l *loader) defaultWorkerStrategies(given []Type, kinds []string) {
+// defaultWorkerTypes gives builtin:leastshard to the worker types of the file that name no strategy. Under
+// builtin:hash, each worker that comes or goes would move most shards. It also sets the limit of a named type.
+func (l *loader) defaultWorkerTypes(given []Type, kinds []string) {
 	for i := range l.config.Types {
-		t, path := &l.config.Types[i], tomldoc.Index("type", i)+".strategy"
-		_, set := l.set[path]
-		if !set && IsWorker(t.Entity, kinds) &&
-			!slices.ContainsFunc(given, func(g Type) bool { return g.Name == t.Name }) {
+		t, path := &l.config.Types[i], tomldoc.Index("type", i)
+		if !IsWorker(t.Entity, kinds) || slices.ContainsFunc(given, func(g Type) bool { return g.Name == t.Name }) {
+			continue
+		}
+		if _, set := l.set[path+".strategy"]; !set {
 			t.Strategy = "builtin:leastshard"
+		}
+		if _, set := l.set[path+".shards"]; !set && t.Worker.Named {
+			t.Shards = maxNames
 		}
 	}
 }

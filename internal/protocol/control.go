@@ -357,6 +357,11 @@ type ShardRecord struct {
 	Awaits sharding.Incarnation `cbor:"9,keyasint,omitzero"`
 	// Split is the state of the split that creates this shard.
 	Split SplitState `cbor:"10,keyasint,omitempty"`
+	// Name is that of a named shard. It is empty if the number is vacant, or its name has been deleted.
+	Name   string `cbor:"11,keyasint,omitempty"`
+	Paused bool   `cbor:"12,keyasint,omitempty"` // of a named shard
+	// Starting says that a worker has been granted the shard, and has not reported it as running yet.
+	Starting bool `cbor:"13,keyasint,omitempty"`
 }
 
 // Shown is the state that people see. A shard whose state is being copied is still served, and is moving all the same.

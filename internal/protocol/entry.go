@@ -111,6 +111,7 @@ type Entry struct {
 	SetLeaseVoters   *SetLeaseVoters   `cbor:"66,keyasint,omitempty"`
 	SetRule          *SetRule          `cbor:"67,keyasint,omitempty"`
 	UpdateWorkers    *UpdateWorkers    `cbor:"78,keyasint,omitempty"`
+	EditNames        *EditNames        `cbor:"79,keyasint,omitempty"`
 }
 
 // CreateCluster is the first entry of a cluster's log.
@@ -188,6 +189,8 @@ type NodeInfo struct {
 	Store sharding.Incarnation `cbor:"10,keyasint,omitzero" since:"2"`
 	// BootstrapsAlone means that the node would start a cluster of its own if its data_dir were empty.
 	BootstrapsAlone bool `cbor:"11,keyasint,omitempty" since:"14"`
+	// Prepares means that a worker loads a shard before its handoff.
+	Prepares bool `cbor:"12,keyasint,omitempty" since:"14"`
 }
 
 // RegionInfo is one type as a node knows it.
@@ -428,6 +431,7 @@ type PinShard struct {
 	Type  sharding.TypeName `cbor:"0,keyasint"`
 	Shard sharding.ShardID  `cbor:"1,keyasint"`
 	Node  sharding.NodeID   `cbor:"2,keyasint,omitempty"`
+	Name  string            `cbor:"3,keyasint,omitempty" since:"14"` // that a named shard must still have
 }
 
 // SetPaused pauses or resumes all rebalancing.

@@ -65,6 +65,7 @@ var entryKinds = [256]kind{
 	KindReleaseHold:      {"release_hold", VersionOfRecovery},
 	KindSetRule:          {"set_rule", 9},
 	KindUpdateWorkers:    {"update_workers", VersionOfWorkers},
+	KindEditNames:        {"edit_names", VersionOfSafeDefaults},
 }
 
 // String gives the kind's name.

@@ -50,6 +50,10 @@ func usualRecord(b []byte) (ShardRecord, bool) {
 		Awaits:  r.store(9),
 		Split:   SplitState(r.number(10, math.MaxUint8)),
 	}
+	if r.has(11) {
+		s.Name = r.text()
+	}
+	s.Paused, s.Starting = r.flag(12), r.flag(13)
 	return s, r.done()
 }
 

@@ -1,6 +1,10 @@
 package protocol
 
-import "github.com/droverhq/drover/sharding"
+import (
+	"time"
+
+	"github.com/droverhq/drover/sharding"
+)
 
 // VersionOfWorkers brings worker types: RegionInfo.Workers and KindUpdateWorkers.
 const VersionOfWorkers = 13
@@ -11,6 +15,9 @@ const KindUpdateWorkers Kind = 78
 // CauseFailed says that a worker has reported the shard as failed.
 const CauseFailed Cause = "failed"
 
+// DefaultPrepareTimeout is that of worker.prepare_timeout.
+const DefaultPrepareTimeout = 5 * time.Minute
+
 // WorkerSettings are those of a type whose shards are owned by workers: the user's own processes, which are no nodes.
 type WorkerSettings struct {
 	Lease      int64    `cbor:"0,keyasint"`           // ms
@@ -20,6 +27,10 @@ type WorkerSettings struct {
 	MaxShards  uint32   `cbor:"4,keyasint"`           // of one worker
 	StartEvery int64    `cbor:"5,keyasint,omitempty"` // µs between two starts; 0: no limit
 	Metrics    []string `cbor:"6,keyasint,omitempty"` // the names that workers may report
+	// MaxNames is the most names of a named type, and 0 for any other.
+	MaxNames uint32 `cbor:"7,keyasint,omitempty" since:"14"`
+	// PrepareTimeout is in ms. 0 stands for DefaultPrepareTimeout.
+	PrepareTimeout int64 `cbor:"8,keyasint,omitempty" since:"14"`
 }
 
 // UpdateWorkers is appended after some calls of workers have arrived, which are answered once it has committed. It
@@ -46,6 +57,11 @@ type WorkerChanges struct {
 	Lapsed   []ShardEpoch `cbor:"10,keyasint,omitempty"` // fenced, and no lease covers them
 
 	Quarantined []ShardEpoch `cbor:"11,keyasint,omitempty" since:"14"` // they have killed some of the Expired
+
+	Started []ShardEpoch `cbor:"12,keyasint,omitempty" since:"14"` // their owners have reported them as running
+	// Each of these ends the preparation of a Move's Target. The handoff begins, or the move is given up for a Reason.
+	Prepared []Move `cbor:"13,keyasint,omitempty" since:"14"`
+	Aborted  []Move `cbor:"14,keyasint,omitempty" since:"14"`
 }
 
 // JoinedWorker is the registration of a worker. Info.HTTP is its address, for whatever protocol it serves.
@@ -59,6 +75,7 @@ type WorkerDelta struct {
 	All     bool                   `cbor:"0,keyasint,omitempty"` // the workers that Changed lacks are gone
 	Changed []WorkerRecord         `cbor:"1,keyasint,omitempty"`
 	Gone    []sharding.Incarnation `cbor:"2,keyasint,omitempty"`
+	Named   bool                   `cbor:"3,keyasint,omitempty"` // the type's shards have names
 }
 
 // WorkerRecord is a worker as the shard map shows it.

@@ -230,12 +230,14 @@ type (
 		Type  sharding.TypeName
 		Shard sharding.ShardID
 		To    sharding.NodeID
+		Name  string // of a named shard, instead of Shard
 	}
 	// PinShard keeps a shard on a node; the empty node lifts the pin.
 	PinShard struct {
 		Type  sharding.TypeName
 		Shard sharding.ShardID
 		Node  sharding.NodeID
+		Name  string // of a named shard, instead of Shard
 	}
 	// RecoverShard gives up for lost the store that a shard waits for, with all that it has. Its shards go on from
 	// the best copy there is, or begin anew.
@@ -306,6 +308,7 @@ type (
 		Op     pluginapi.Op
 		Input  *pluginapi.Snapshot
 		Shards []uint32 // allocate
+		Class  string   // the selector of the names that the call is about; each has its own memo
 		// Shadow is the same question to the type's shadow; nil: there is none. Nothing
 		// that comes of it is an event of this machine, so that it has no effect.
 		Shadow *ShadowAsk

@@ -32,9 +32,37 @@ type activation struct {
 
 // monitoring is what the leader has observed of one strategy.
 type monitoring struct {
-	monitor.Monitor
+	monitors []*monitor.Monitor // by the class of the calls
 	seq      uint64
 	reported map[finding.Name]bool // the present findings that are in the log, and whether with a revert
+}
+
+// of returns the monitor of a class.
+func (w *monitoring) of(t *metadata.Type, class string) *monitor.Monitor {
+	k := max(slices.IndexFunc(t.Classes(), func(c metadata.Class) bool { return c.Require == class }), 0)
+	for len(w.monitors) <= k {
+		w.monitors = append(w.monitors, &monitor.Monitor{})
+	}
+	return w.monitors[k]
+}
+
+func (w *monitoring) excuse(shard uint32) {
+	for _, m := range w.monitors {
+		m.Excuse(shard)
+	}
+}
+
+// findings returns the first of each kind, among the classes that still have names.
+func (w *monitoring) findings(t *metadata.Type) (list []finding.Finding) {
+	for k, m := range w.monitors {
+		for _, f := range m.Findings() {
+			known := slices.ContainsFunc(list, func(other finding.Finding) bool { return other.Name == f.Name })
+			if !known && (!t.Named() || t.Classes()[k].Wanted > 0) {
+				list = append(list, f)
+			}
+		}
+	}
+	return list
 }
 
 // Findings returns what the leader finds wrong with a type's active strategy at present, except what the type allows.
@@ -51,7 +79,7 @@ func (m *Machine) Findings(name sharding.TypeName) []finding.Finding {
 		found = r.failedProbes(t)
 	}
 	if r.monitoring.seq == t.StrategySeq() {
-		found = append(found, r.monitoring.Findings()...)
+		found = append(found, r.monitoring.findings(t)...)
 	}
 	return slices.DeleteFunc(found, func(f finding.Finding) bool {
 		return slices.Contains(m.state.FindingPolicy(name).Allow, string(f.Name))
@@ -82,13 +110,14 @@ func (m *Machine) monitorDecision(r *run, t *metadata.Type, c *scheduler.Call, r
 	if w.seq != c.Seq {
 		*w = monitoring{seq: c.Seq}
 	}
+	watch := w.of(t, c.Class)
 	if c.Op == pluginapi.OpRebalance {
-		w.Rebalanced(m.at, c.Input, reply.Plan)
+		watch.Rebalanced(m.at, c.Input, reply.Plan)
 	} else if t.Owner(c.Shards[0]) == 0 { // the shards of a drain are served while they wait
-		w.Allocated(m.at, c.Input, c.Shards, reply.Homes)
+		watch.Allocated(m.at, c.Input, c.Shards, reply.Homes)
 		for k, i := range c.Shards {
-			if reply.Homes.Nodes[k] == pluginapi.NoTarget && r.scheduler.Excuses(c, i) {
-				w.Excuse(i)
+			if reply.Homes.Nodes[k] == pluginapi.NoTarget && (!t.Wanted(i) || r.scheduler.Excuses(c, i)) {
+				watch.Excuse(i)
 			}
 		}
 	}

@@ -18,7 +18,7 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 		Type: string(t.Name()), Revision: s.Revision().Index, Now: uint64(max(s.Now(), 0)),
 		Owners: make([]uint32, t.NumShards()), Config: t.StrategySpec().Config,
 	}
-	in.Stoppable = t.HasWorkers()
+	in.Stoppable = t.HasWorkers() && !t.AnyPrepares()
 	if t.HasWorkers() && t.WorkerSettings().MaxShards < t.NumShards() {
 		in.MaxShards = uint64(t.WorkerSettings().MaxShards)
 	}
@@ -79,7 +79,7 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 // keeps, and those whose state cannot move at present. The latter wait where their node is away.
 func (v *view) showPins(in *pluginapi.Snapshot, index []uint32, held func(uint32) bool) {
 	t := v.t
-	if !t.HasReplicas() && !t.IsDoubling() && !t.HasRequire() {
+	if !t.HasReplicas() && !t.IsDoubling() && !t.HasRequire() && (!t.Named() || len(t.Pinned()) == 0) {
 		for _, i := range t.Pinned() {
 			if n := pinnedNode(in, i, t.RequestedPin(i)); n != pluginapi.NoTarget {
 				in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: n})

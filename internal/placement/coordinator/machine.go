@@ -283,6 +283,9 @@ func (m *Machine) committed(ev Committed) {
 	if ev.Entry.UpdateWorkers != nil && r.Code == "" {
 		m.followWorkers(ev.Entry.UpdateWorkers)
 	}
+	if ev.Entry.EditNames != nil && r.Code == "" {
+		m.followEdit(m.state.Type(ev.Entry.EditNames.Type))
+	}
 	if ev.Entry.Restore != nil && r.Code == "" {
 		m.followRestore(ev.Entry.Restore)
 	}

@@ -90,32 +90,9 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 	case ForgetNode:
 		return m.forget(q.Node)
 	case PinShard:
-		if _, r := findShard(m.state, q.Type, q.Shard); r.Code != "" {
-			return nil, r
-		}
-		if q.Node != "" { // a pin to a name that is mistyped would hold the shard for nobody
-			n, r := findOwner(m.state.Type(q.Type), q.Node)
-			if n == 0 {
-				return nil, r
-			}
-			if !m.state.Registration(n).Hosts(q.Type) {
-				return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none or lacks "+
-					"the role", q.Node, q.Type)
-			}
-			if r := m.state.Type(q.Type).CheckPlacement(q.Node); r.Code != "" {
-				return nil, r
-			}
-			if r := m.checkRequire(m.state.Type(q.Type), uint32(q.Shard), n); r.Code != "" {
-				return nil, r
-			}
-			if r := checkCapacity(m.state.Type(q.Type), uint32(q.Shard), n); r.Code != "" {
-				return nil, r
-			}
-		}
-		return &protocol.Entry{
-			Kind:     protocol.KindPinShard,
-			PinShard: &protocol.PinShard{Type: q.Type, Shard: q.Shard, Node: q.Node},
-		}, Result{}
+		return m.pin(q)
+	case EditNames:
+		return editEntry(m.state, q)
 	case SwapStrategy:
 		return swapEntry(m.state, q)
 	case SetShadow:
@@ -188,25 +165,58 @@ func findShard(s *metadata.State, name sharding.TypeName, shard sharding.ShardID
 	return t, r
 }
 
-// move plans one move, or a home where the shard has none.
-func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
-	t, r := findShard(m.state, q.Type, q.Shard)
+func (m *Machine) pin(q PinShard) (*protocol.Entry, Result) {
+	t, i, r := findNamed(m.state, q.Type, q.Shard, q.Name)
 	if t == nil {
 		return nil, r
 	}
+	if q.Node != "" { // a pin to a name that is mistyped would hold the shard for nobody
+		n, r := findOwner(t, q.Node)
+		if n == 0 {
+			return nil, r
+		}
+		if !m.state.Registration(n).Hosts(q.Type) {
+			return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none or lacks the role", q.Node,
+				q.Type)
+		}
+		checks := []Result{t.CheckPlacement(q.Node), t.CheckName(i, n), m.checkRequire(t, i, n), checkCapacity(t, i, n)}
+		for _, r := range checks {
+			if r.Code != "" {
+				return nil, r
+			}
+		}
+	}
+	body := &protocol.PinShard{Type: q.Type, Shard: sharding.ShardID(i), Node: q.Node, Name: q.Name}
+	return &protocol.Entry{Kind: protocol.KindPinShard, PinShard: body}, Result{}
+}
+
+// move plans one move, or a home where the shard has none.
+func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
+	t, i, r := findNamed(m.state, q.Type, q.Shard, q.Name)
+	if t == nil {
+		return nil, r
+	}
+	q.Shard = sharding.ShardID(i)
 	n, r := findOwner(t, q.To)
 	if n == 0 {
 		return nil, r
 	}
-	to, i := m.state.MemberAt(n), uint32(q.Shard)
+	to := m.state.MemberAt(n)
 	d := protocol.Decision{Cause: protocol.CauseOperator}
 	switch owner := m.state.MemberAt(t.Owner(i)); {
 	case t.IsAlias(i) || t.InSplit(i) && owner != to && !t.IsCopying(i) && t.Owner(i) != 0:
 		return nil, refuse(CodeConflict, "shard %d of %s cannot move until its split is done: see drover cluster "+
 			"reshard %[2]s --status", q.Shard, q.Type)
 	case owner == to && t.IsCopying(i):
-		body := &protocol.AbortMove{Type: q.Type, Shard: q.Shard, Task: t.Copies(i).Task}
+		body := &protocol.AbortMove{Type: q.Type, Shard: q.Shard}
+		if c := t.Copies(i); c != nil { // a worker's shard has none
+			body.Task = c.Task
+		}
 		return &protocol.Entry{Kind: protocol.KindAbortMove, AbortMove: body}, Result{}
+	case !t.Wanted(i):
+		return nil, refuse(CodeConflict, "shard %s of %s is paused: resume it first", t.Label(i), q.Type)
+	case !t.Permits(i, n):
+		return nil, t.CheckName(i, n)
 	case owner != to && copyObstacle(m.state, t, i, n) != "":
 		return nil, refuse(CodeConflict, "the state of shard %d of %s is in data_dir of node %s, %s", q.Shard, q.Type,
 			m.state.Store(t.StoreOf(i)).Node, copyObstacle(m.state, t, i, n))
@@ -229,20 +239,21 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 		return nil, refuse(CodeConflict, "shard %d of %s follows shard %d of %s, and would move back: move that one, "+
 			"or pin this one", q.Shard, q.Type, leading, t.ColocateWith())
 	case t.State(i) == protocol.Unassigned && t.PinnedElsewhere(i, to):
-		return nil, refuse(CodeConflict, "shard %d of %s is pinned to %s: lift the pin first", q.Shard, q.Type,
+		return nil, refuse(CodeConflict, "shard %s of %s is pinned to %s: lift the pin first", t.Label(i), q.Type,
 			t.RequestedPin(i))
 	case t.State(i) == protocol.Unassigned:
 		return &protocol.Entry{Kind: protocol.KindAssignHomes, AssignHomes: &protocol.AssignHomes{Type: q.Type,
 			Decision: d,
 			Homes:    []protocol.Home{{Shard: q.Shard, Epoch: t.Epoch(i), Owner: to}}}}, Result{}
 	case t.Busy(i): // from there too: it is about to go elsewhere
-		return nil, refuse(CodeConflict, "shard %d of %s is moving already: wait until it is homed", q.Shard, q.Type)
+		return nil, refuse(CodeConflict, "shard %s of %s is moving already: wait until it is homed", t.Label(i),
+			q.Type)
 	case owner == to:
 		return nil, Result{}
 	default:
 		mv := protocol.Move{Shard: q.Shard, From: owner, Epoch: t.Epoch(i), Target: to}
 		if t.CheckMove(mv) != nil {
-			return nil, refuse(CodeConflict, "shard %d of %s is pinned to %s: lift the pin first", q.Shard, q.Type,
+			return nil, refuse(CodeConflict, "shard %s of %s is pinned to %s: lift the pin first", t.Label(i), q.Type,
 				t.RequestedPin(i))
 		}
 		return &protocol.Entry{

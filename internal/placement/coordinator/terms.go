@@ -207,10 +207,10 @@ func (m *Machine) endForbidden(r *run, t *metadata.Type) {
 		}
 		m.note(Note{
 			Kind: NoteRuleSet, Level: Warn, Type: t.Name(), Shard: sharding.ShardID(i), Node: pin,
-			Text: fmt.Sprintf("the pin of shard %d of %s is lifted: the policy's %s forbids node %s", i, t.Name(), rule,
-				pin),
+			Text: fmt.Sprintf("the pin of shard %s of %s is lifted: the policy's %s forbids node %s", t.Label(i),
+				t.Name(), rule, pin),
 		})
-		body := &protocol.PinShard{Type: t.Name(), Shard: sharding.ShardID(i)}
+		body := &protocol.PinShard{Type: t.Name(), Shard: sharding.ShardID(i), Name: t.Record(i).Name}
 		m.proposeForTerms(r, &protocol.Entry{Kind: protocol.KindPinShard, PinShard: body})
 	}
 	for _, i := range r.scheduler.Copying() {
@@ -277,11 +277,11 @@ func (m *Machine) checkRequire(t *metadata.Type, i, slot uint32) Result {
 		return refuse(CodeRefused, "the leader has not been able to read whether the strategy of %s permits node "+
 			"%s: see drover strategy list, and try again", t.Name(), who.Node)
 	case rules.Broken(i, who) != "":
-		return refuse(CodeRefused, "node %s may not have shard %d of %s, because the policy's %s forbids it: choose "+
-			"another node, or swap the policy", who.Node, i, t.Name(), rules.Broken(i, who))
+		return refuse(CodeRefused, "node %s may not have shard %s of %s, because the policy's %s forbids it: choose "+
+			"another node, or swap the policy", who.Node, t.Label(i), t.Name(), rules.Broken(i, who))
 	case rules.Exceeded(i, who) != "":
-		return refuse(CodeRefused, "shard %d of %s would take node %s over the policy's hard %s: choose another node, "+
-			"or move one of its shards away first", i, t.Name(), who.Node, rules.Exceeded(i, who))
+		return refuse(CodeRefused, "shard %s of %s would take node %s over the policy's hard %s: choose another node, "+
+			"or move one of its shards away first", t.Label(i), t.Name(), who.Node, rules.Exceeded(i, who))
 	}
 	return Result{}
 }
@@ -334,12 +334,12 @@ func (m *Machine) awaitsTerms(req Request) bool {
 	case MoveShard:
 		q = req
 	case PinShard:
-		q = MoveShard{req.Type, req.Shard, req.Node}
+		q = MoveShard{req.Type, req.Shard, req.Node, req.Name}
 	default:
 		return false
 	}
-	t, _ := findShard(m.state, q.Type, q.Shard)
-	return m.active && t != nil && t.Newest(q.To) != 0 && m.lacksTerms(t, uint32(q.Shard), t.Newest(q.To))
+	t, i, _ := findNamed(m.state, q.Type, q.Shard, q.Name)
+	return m.active && t != nil && t.Newest(q.To) != 0 && m.lacksTerms(t, i, t.Newest(q.To))
 }
 
 // releaseHeld answers the requests that need not or may not wait any longer.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/droverhq/drover/internal/placement/fleet"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
@@ -22,6 +23,8 @@ const (
 	roundTimeout = 3 * time.Second
 	// A round is late after this fraction of a lease. A call may wait for two, and its worker waits an eighth.
 	lateRound = 20
+	// descriptionsPerBatch keeps the answer to a batch small, in bytes, because renewals wait for it.
+	descriptionsPerBatch = 2 * workerapi.MaxDescriptions
 )
 
 // WorkersCalled is a batch of valid calls for one type, which a node relays. WorkersAnswered ends it.
@@ -73,7 +76,9 @@ func (m *Machine) fleetOf(t *metadata.Type) *workerFleet {
 		if m.rounds.fleets == nil {
 			m.rounds.fleets = map[sharding.TypeName]*workerFleet{}
 		}
-		m.rounds.fleets[t.Name()] = &workerFleet{Fleet: fleet.New(t, m.loads, m.at, m.cfg.Off.Workers)}
+		f := fleet.New(t, m.loads, m.at, m.cfg.Off.Workers)
+		f.Forbids = func(i uint32, who sharding.Member) bool { return m.run(t).scheduler.Rules().Broken(i, who) != "" }
+		m.rounds.fleets[t.Name()] = &workerFleet{Fleet: f}
 	}
 	return m.rounds.fleets[t.Name()]
 }
@@ -128,9 +133,11 @@ func (m *Machine) answerWorkers(b *workerBatch, r Result) {
 		m.do(WorkersAnswered{Answer: Answer{ID: b.ID, Err: r.Detail, Code: r.Code}})
 		return
 	}
+	budget := descriptionsPerBatch
 	for k := range b.Calls {
 		if b.replies[k].State == "" {
 			b.replies[k] = f.Reply(m.at, b.arrived, b.members[k], &b.Calls[k])
+			budget -= f.Describe(&b.Calls[k], &b.replies[k], budget)
 		}
 	}
 	m.do(WorkersAnswered{Answer: Answer{ID: b.ID}, Replies: b.replies})
@@ -192,7 +199,7 @@ func (m *Machine) watchWorkers(t *metadata.Type, f *workerFleet) {
 		r.placed = true
 		m.charge(int(t.NumShards()), costOfRecord)
 		for i := range t.NumShards() {
-			if t.State(i) == protocol.Unassigned {
+			if t.State(i) == protocol.Unassigned && t.Wanted(i) {
 				r.scheduler.Allocate(i, protocol.CauseEager)
 			}
 		}
@@ -260,7 +267,10 @@ func (m *Machine) reconcileWorker(r *run, t *metadata.Type, i uint32) {
 	f := m.fleetOf(t)
 	f.ShardChanged(m.at, i)
 	r.scheduler.ShardChanged(i)
-	if t.State(i) == protocol.Unassigned {
+	if t.Named() {
+		r.monitoring.excuse(i) // the number may have another name or class now
+	}
+	if t.State(i) == protocol.Unassigned && t.Wanted(i) {
 		r.scheduler.AllocateAfter(i, protocol.CauseMembership, f.RetryAt(i))
 	}
 }
@@ -306,7 +316,7 @@ func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
 	for _, i := range m.fleetOf(t).TakeQuarantined() {
 		_, reason := m.fleetOf(t).Failure(i)
 		m.note(Note{Kind: NoteShardsFailed, Level: Warn, Type: t.Name(), Shard: sharding.ShardID(i), Count: 1,
-			Text: fmt.Sprintf("shard %d of %s is in quarantine: %s; see their logs", i, t.Name(), reason)})
+			Text: fmt.Sprintf("shard %s of %s is in quarantine: %s; see their logs", t.Label(i), t.Name(), reason)})
 	}
 	healthy := func(h protocol.SetHealth) bool { return len(h.Conditions) == 0 }
 	if sick := slices.DeleteFunc(slices.Clone(c.Health), healthy); len(sick) > 0 {
@@ -315,11 +325,17 @@ func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
 	}
 	if n := len(c.Failed); n > 0 {
 		worker, reason := m.fleetOf(t).Failure(uint32(c.Failed[0].Shard))
-		example := fmt.Sprintf("%d on %s (%s)", c.Failed[0].Shard, worker, reason)
+		example := fmt.Sprintf("%s on %s (%s)", t.Label(uint32(c.Failed[0].Shard)), worker, reason)
 		tell(NoteShardsFailed, Warn, n, "shard", "failed", example)
 	}
 	if n := len(c.TimedOut); n > 0 {
-		tell(NoteShardsTimedOut, Warn, n, "shard", "not started or stopped within worker.timeout", c.TimedOut[0].Shard)
+		example := t.Label(uint32(c.TimedOut[0].Shard))
+		tell(NoteShardsTimedOut, Warn, n, "shard", "not started or stopped within worker.timeout", example)
+	}
+	if n := len(c.Aborted); n > 0 {
+		mv := c.Aborted[0]
+		example := fmt.Sprintf("%s to %s (%s)", t.Label(uint32(mv.Shard)), mv.Target.Node, mv.Reason)
+		tell(scheduler.NoteMoveAborted, Warn, n, "move", "been aborted", example)
 	}
 	if c.Resize {
 		m.note(Note{Kind: NoteReshard, Type: t.Name(), Count: int(t.NumShards()),

@@ -25,6 +25,9 @@ const (
 // Call takes a valid call. It returns a reply without a lease if that is all; otherwise the caller asks for the Reply
 // at the end of the next round.
 func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Call) *workerapi.Reply {
+	if f.t.Named() && !c.Names {
+		return &workerapi.Reply{State: workerapi.Unnamed}
+	}
 	f.noteAhead(now, c)
 	n, s := f.sessionOf(who)
 	switch {
@@ -47,6 +50,7 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 	s.health.report(now, workerapi.Printable(c.Unhealthy))
 	f.settleName(now, n, s, seen)
 	f.reviewShards(now, n, s, c, seen)
+	f.takePreparations(now, n, s, c)
 	f.enterLoad(now, n, s, c)
 	if s.gone || s.leaving && !f.t.Node(n).Ends || s.health.pending(now, s.lease) {
 		f.pending.workers[n] = struct{}{}
@@ -91,7 +95,11 @@ func (f *Fleet) join(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 		return wait
 	}
 	f.pending.joined = append(f.pending.joined, protocol.JoinedWorker{
-		Member: who, Info: protocol.NodeInfo{HTTP: c.Address, Zone: c.Zone, Capacity: c.Capacity, Tags: c.Tags},
+		Member: who,
+		Info: protocol.NodeInfo{
+			HTTP: c.Address, Zone: c.Zone, Capacity: c.Capacity, Tags: c.Tags,
+			Prepares: c.Prepares && f.t.Cluster().Version() >= protocol.VersionOfSafeDefaults,
+		},
 	})
 	return nil
 }
@@ -111,7 +119,7 @@ func (f *Fleet) settleName(now sharding.Instant, n uint32, s *session, seen uint
 		return
 	}
 	s.claimed, f.changed = true, true
-	namesakes := f.t.Named(s.member.Node)
+	namesakes := f.t.Namesakes(s.member.Node)
 	newest := f.t.Newest(s.member.Node)
 	for _, other := range namesakes {
 		if other != newest && f.sessions[newest].claimed {
@@ -133,7 +141,10 @@ func (f *Fleet) Reply(now, arrived sharding.Instant, who sharding.Member, c *wor
 	t := f.t
 	r := workerapi.Reply{
 		State: f.stateOf(n, s), Detail: s.warning, Revision: t.Cluster().Revision().Index, Shards: t.NumShards(),
-		LeaseMS: s.lease.Milliseconds(),
+		LeaseMS: s.lease.Milliseconds(), Named: t.Named(),
+	}
+	if r.Named { // a library stops all shards when their number changes
+		r.Shards = sharding.MaxShards
 	}
 	if r.State == workerapi.Replaced {
 		r.Detail = replacedDetail(who)
@@ -145,6 +156,8 @@ func (f *Fleet) Reply(now, arrived sharding.Instant, who sharding.Member, c *wor
 	for _, i := range t.ShardsOf(n) {
 		g := workerapi.Grant{uint64(i), uint64(t.Epoch(i))}
 		switch {
+		case t.Owner(i) != n && t.Prepares(n):
+			r.Prepare = append(r.Prepare, g)
 		case t.Owner(i) != n:
 		case t.State(i) == protocol.Homed:
 			r.Run = append(r.Run, g)

@@ -19,6 +19,9 @@ type pending struct {
 	joined  []protocol.JoinedWorker
 	workers map[uint32]struct{} // the slots whose registrations may have to change
 	shards  map[uint32]decision
+	started map[uint32]sharding.Epoch
+
+	preparations bool // some have ended
 }
 
 // decision is what is to become of one grant.
@@ -37,14 +40,15 @@ const (
 )
 
 func newPending() pending {
-	return pending{workers: map[uint32]struct{}{}, shards: map[uint32]decision{}}
+	return pending{workers: map[uint32]struct{}{}, shards: map[uint32]decision{}, started: map[uint32]sharding.Epoch{}}
 }
 
 func (p *pending) decide(i uint32, epoch sharding.Epoch, o outcome) { p.shards[i] = decision{epoch, o} }
 
 // HasChanges reports whether a round is needed even if no call waits for one.
 func (f *Fleet) HasChanges() bool {
-	return len(f.pending.joined)+len(f.pending.workers)+len(f.pending.shards) > 0 || f.mayResize()
+	p := &f.pending
+	return len(p.joined)+len(p.workers)+len(p.shards)+len(p.started) > 0 || p.preparations || f.mayResize()
 }
 
 func (f *Fleet) mayResize() bool { return f.t.Resizing() != 0 && !f.t.AnyOwned() }
@@ -70,6 +74,13 @@ func (f *Fleet) Changes(now sharding.Instant, budget int) (c protocol.WorkerChan
 		d := p.shards[i]
 		delete(p.shards, i)
 		*lists[d.outcome] = append(*lists[d.outcome], protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: d.epoch})
+		budget--
+	}
+	budget = f.endPreparations(&c, budget)
+	started := slices.Sorted(maps.Keys(p.started))
+	for _, i := range started[:min(len(started), max(budget, 0))] {
+		c.Started = append(c.Started, protocol.ShardEpoch{Shard: sharding.ShardID(i), Epoch: p.started[i]})
+		delete(p.started, i)
 		budget--
 	}
 	return c, budget

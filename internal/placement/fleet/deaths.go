@@ -56,13 +56,14 @@ type deaths struct {
 	first  uint64 // the log index at the first one
 
 	// These describe the latest one.
-	at       sharding.Instant
-	worker   sharding.Member
-	grant    uint64        // the log index at which it got the shard, or 0 if that is unknown
-	survived time.Duration // how long it ran the shard; 0 for the first one
-	delay    time.Duration // of its next start
-	wasNew   bool          // the worker was among the newer ones
-	suspects int           // how many it left, if the shard is one of them; otherwise 0
+	at        sharding.Instant
+	worker    sharding.Member
+	grant     uint64        // the log index at which it got the shard, or 0 if that is unknown
+	survived  time.Duration // how long it ran the shard; 0 for the first one
+	delay     time.Duration // of its next start
+	wasNew    bool          // the worker was among the newer ones
+	preparing bool          // the worker was only the target, so that the owner runs the shard proves little
+	suspects  int           // how many it left, if the shard is one of them; otherwise 0
 
 	grantedAt   sharding.Instant // to the present owner
 	quarantines int              // deaths since the quarantine began, including the one that caused it
@@ -76,7 +77,7 @@ func (d *deaths) proof(lease time.Duration) time.Duration {
 	switch {
 	case d.quarantines > 0: // a worker without other shards has more memory to use up
 		return min(max(6*d.survived, 2*lease, minQuarantine), max(deathMemory, 2*lease))
-	case d.count < suspectAfter:
+	case d.count < suspectAfter || d.preparing:
 		return deathMemory
 	}
 	return max(min(3*d.survived, deathMemory), 2*lease)
@@ -128,7 +129,12 @@ func (f *Fleet) noteDeath(now sharding.Instant, n uint32, s *session) (quarantin
 		return nil
 	}
 	// It cannot have started a shard of which no reply has told it.
-	held := slices.DeleteFunc(t.ShardsOf(n), func(i uint32) bool { return t.Owner(i) != n || t.GrantedAt(i) > s.told })
+	held := slices.DeleteFunc(t.ShardsOf(n), func(i uint32) bool {
+		if t.Owner(i) != n {
+			return !t.IsCopying(i) || t.ShardChangedAt(i) > s.told
+		}
+		return t.GrantedAt(i) > s.told
+	})
 	if !s.counted { // otherwise the round that had its expiry was lost
 		s.counted = true
 		f.countDeath(now, s, held)
@@ -147,7 +153,10 @@ func (f *Fleet) countDeath(now sharding.Instant, s *session, held []uint32) {
 		d := cmp.Or(f.shards.deaths[i], &deaths{first: f.t.Cluster().Index(), grantedAt: s.calledAt})
 		d.count++
 		d.at, d.worker, d.survived = now, s.member, max(s.calledAt.Sub(d.grantedAt), 0)
-		d.grant = f.t.GrantedAt(i)
+		d.grant, d.preparing = f.t.GrantedAt(i), f.t.Cluster().MemberAt(f.t.Owner(i)) != s.member
+		if d.preparing {
+			d.survived, d.grantedAt = max(s.calledAt.Sub(f.shards.preparations[i].since), 0), now
+		}
 		d.sudden++
 		if d.survived >= s.lease {
 			d.sudden = 0
@@ -205,7 +214,7 @@ func (f *Fleet) compareWithSurvivors(dead *session) (older, newer int, outlived 
 		default:
 			newer++
 		}
-		worked := s.health.worked && s.health.workedAt <= dead.calledAt || f.t.NumShards() == 1
+		worked := s.health.worked && s.health.workedAt <= dead.calledAt || f.t.NumWanted() == 1
 		outlived = outlived || worked && s.calledAt.Sub(s.since) > dead.calledAt.Sub(dead.since)+dead.lease/2
 	}
 	return older, newer, outlived
@@ -232,7 +241,7 @@ func (f *Fleet) Quarantined(i uint32) bool {
 // owner. One that has an owner needs no worker yet, and may just have killed it.
 func (f *Fleet) JoinedInQuarantine(who sharding.Member) bool {
 	_, s := f.sessionOf(who)
-	return s != nil && slices.ContainsFunc(f.shards.isolated, func(i uint32) bool {
+	return s != nil && slices.ContainsFunc(f.Isolated(), func(i uint32) bool {
 		return f.Quarantined(i) && f.t.Owner(i) == 0 && s.index > f.shards.deaths[i].grant
 	})
 }
@@ -243,8 +252,10 @@ func (f *Fleet) TakeQuarantined() (shards []uint32) {
 	return shards
 }
 
-// Isolated returns the shards that are in quarantine or one death from it, in order. The caller must not change them.
-func (f *Fleet) Isolated() []uint32 { return f.shards.isolated }
+// Isolated returns the shards that are in quarantine or one death from it, and not paused, in order.
+func (f *Fleet) Isolated() []uint32 {
+	return slices.DeleteFunc(slices.Clone(f.shards.isolated), func(i uint32) bool { return !f.t.Wanted(i) })
+}
 
 // Suspect returns the worker whose death a shard is suspected of, and how many shards are. That is 0 for a sound one.
 func (f *Fleet) Suspect(i uint32) (of sharding.Member, suspects int) {

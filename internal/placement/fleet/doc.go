@@ -27,5 +27,5 @@
 // # How little a fault harms
 //
 // None of this affects safety: deaths.go finds a shard that kills its workers, shards.go separates those that fail
-// together, health.go and shared.go judge workers, and starts.go paces starts.
+// together, health.go and shared.go judge workers, and starts.go paces starts. prepare.go ends preparations.
 package fleet

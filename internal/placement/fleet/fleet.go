@@ -38,6 +38,9 @@ type Mutations struct {
 
 // Fleet is the leader's knowledge of the workers of one type.
 type Fleet struct {
+	// Forbids reports whether the type's policy forbids a shard on a worker. It may be nil.
+	Forbids func(shard uint32, who sharding.Member) bool
+
 	t      *metadata.Type
 	loads  *load.Table
 	leases *lease.Ledger
@@ -110,6 +113,7 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 			f.leases.Granted(s.member, now, 0, now.Add(f.counted(s.lease)))
 		}
 	}
+	copy(f.shards.items, t.Items())
 	f.adoptQuarantines(now)
 	f.reviewSharedFault(now)
 	if f.followsRestore() {
@@ -180,6 +184,7 @@ func (f *Fleet) Review(now sharding.Instant) {
 		}
 	}
 	f.reviewSharedFault(now)
+	f.reviewPreparations(now)
 	// The fault is then more likely between the workers and the nodes, and the first to return would get every shard.
 	// A later expiry is always safe.
 	f.outage = len(silent) >= 3 && 3*len(silent) > 2*established

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
@@ -29,18 +30,20 @@ const (
 
 // shards is what the leader knows of a type's shards, besides the log.
 type shards struct {
-	since       []sharding.Instant // when its start, stop or fence began; 0 if it runs, or has no owner
-	queued      []sharding.Instant // that may have waited for another until then
-	told        []bool             // its owner has called since it last changed
-	inTransit   int                // how many of those are not 0
-	listed      []listing          // what the call in hand says; otherwise all are unlisted
-	failures    map[uint32]failure
-	restarts    []restart
-	deaths      []*deaths // nil for a sound shard
-	isolated    []uint32  // see Fleet.Isolated
-	unannounced []uint32  // see Fleet.TakeQuarantined
-	metrics     map[string][]level
-	whole       map[string]bool // the metrics that have been large enough to be rounded
+	since        []sharding.Instant // when its start, stop or fence began; 0 if it runs, or has no owner
+	queued       []sharding.Instant // that may have waited for another until then
+	told         []bool             // its owner has called since it last changed
+	inTransit    int                // how many of those are not 0
+	listed       []listing          // what the call in hand says; otherwise all are unlisted
+	failures     map[uint32]failure
+	items        []*metadata.Item // as of each shard's last change
+	preparations map[uint32]*preparation
+	restarts     []restart
+	deaths       []*deaths // nil for a sound shard
+	isolated     []uint32  // see Fleet.Isolated
+	unannounced  []uint32  // see Fleet.TakeQuarantined
+	metrics      map[string][]level
+	whole        map[string]bool // the metrics that have been large enough to be rounded
 }
 
 // listing is the list of a call in which a shard is.
@@ -56,7 +59,7 @@ const (
 // failure is the latest of a shard's failures in a row.
 type failure struct {
 	count  int
-	epoch  sharding.Epoch
+	epoch  sharding.Epoch // 0 if a preparation has failed
 	at     sharding.Instant
 	worker sharding.NodeID
 	reason string
@@ -69,6 +72,7 @@ func newShards(n uint32) shards {
 		since: make([]sharding.Instant, n), listed: make([]listing, n), failures: map[uint32]failure{},
 		told: make([]bool, n), metrics: map[string][]level{}, whole: map[string]bool{},
 		queued: make([]sharding.Instant, n), restarts: make([]restart, n), deaths: make([]*deaths, n),
+		items: make([]*metadata.Item, n), preparations: map[uint32]*preparation{},
 	}
 }
 
@@ -87,7 +91,14 @@ func (f *Fleet) InTransit() int { return f.shards.inTransit }
 
 // ShardChanged follows an entry that has changed a shard. At the start of a term, it is called for those that move.
 func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
-	delete(f.pending.shards, i)
+	f.followItem(i)
+	f.followPreparation(now, i)
+	if f.t.State(i) == protocol.Homed && f.t.GrantedAt(i) != f.t.Cluster().Index() { // nothing changes for its owner
+		return
+	}
+	if d := f.pending.shards[i]; d.outcome != shardStopped || !f.t.Owns(i, d.epoch) {
+		delete(f.pending.shards, i)
+	}
 	f.shards.told[i], f.shards.restarts[i] = false, noRestart
 	if f.t.State(i) == protocol.Unassigned || f.off.Calls && f.t.State(i) == protocol.Homed {
 		f.shards.setSince(i, 0)
@@ -95,6 +106,9 @@ func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 	}
 	f.shards.setSince(i, max(now, 1))
 	if f.t.State(i) == protocol.Homed {
+		if f.t.LastCause(i) == protocol.CauseEdited && f.startInterval() > 0 { // the scheduler has taken no token
+			f.shards.restarts[i] = restartWaits
+		}
 		f.holdLoad(now, i)
 		if d := f.shards.deaths[i]; d != nil {
 			d.grantedAt = now
@@ -152,7 +166,7 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 		(listed == unlisted || listed == busy && since == 0 && s.lapsed)
 	switch {
 	case listed == failed && state == protocol.Homed:
-		f.noteFailure(now, s, c, i, cmp.Or(workerapi.Printable(c.Error), "the worker gave no reason"))
+		f.noteFailure(now, s, c, i, reasonOfFailure(c))
 		f.pending.decide(i, t.Epoch(i), shardFailed)
 	case listed == failed, listed == unlisted && acknowledges:
 		f.pending.decide(i, t.Epoch(i), shardStopped)
@@ -167,6 +181,9 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 		if !s.health.worked {
 			s.health.worked, s.health.workedAt = true, now
 		}
+		if t.Starting(i) {
+			f.pending.started[i] = t.Epoch(i)
+		}
 		f.shards.restarts[i] = noRestart
 		f.shards.setSince(i, 0)
 		f.noteSurvival(now, s, i)
@@ -180,6 +197,11 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 	case seen < t.ShardChangedAt(i) && !f.shards.told[i]: // the reply to this call is the first that has the change
 		f.shards.setSince(i, max(now, 1))
 		f.shards.told[i] = true
+	case state == protocol.Homed && t.Prepares(t.Owner(i)):
+		if now.Sub(since) > f.prepareTimeout() {
+			f.noteFailure(now, s, c, i, "its start took longer than worker.prepare_timeout")
+			f.pending.decide(i, t.Epoch(i), shardTimedOut)
+		}
 	case now.Sub(max(since, f.shards.queued[i])) > f.timeout():
 		if state == protocol.Homed {
 			f.noteFailure(now, s, c, i, "its start took longer than worker.timeout")
@@ -191,26 +213,42 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 // noteFailure counts a failure against a shard. It also counts against the worker, unless the shard has lately failed
 // on another one.
 func (f *Fleet) noteFailure(now sharding.Instant, s *session, c *workerapi.Call, i uint32, reason string) {
-	last := f.shards.failures[i]
-	if last.epoch == f.t.Epoch(i) {
+	if f.shards.failures[i].epoch == f.t.Epoch(i) {
 		return
 	}
+	next, since := f.shards.failures[i].next(now, s.member.Node, reason), f.shards.since[i]
+	s.health.troubledAt = now
+	if len(next.all) == 1 {
+		s.health.noteFailure(now, reason, len(c.Running), since != 0 && f.shards.listed[i] == failed)
+	}
+	if since != 0 && next.count > 1 && len(c.Failed)+len(c.Busy) > 1 {
+		s.part = (s.part + 1) % retryParts
+		next.delay = time.Duration(s.part) * min(max(now.Sub(since), minPartGap), maxPartGap)
+	}
+	next.epoch = f.t.Epoch(i)
+	f.shards.failures[i] = next
+}
+
+func reasonOfFailure(c *workerapi.Call) string {
+	return cmp.Or(workerapi.Printable(c.Error), "the worker gave no reason")
+}
+
+// next returns the failure that follows this one.
+func (last failure) next(now sharding.Instant, worker sharding.NodeID, reason string) failure {
 	if now.Sub(last.at) > failureMemory {
 		last = failure{}
 	}
-	all := slices.DeleteFunc(last.all, func(name sharding.NodeID) bool { return name == s.member.Node })
-	since := f.shards.since[i]
-	s.health.troubledAt = now
-	if len(all) == 0 {
-		s.health.noteFailure(now, reason, len(c.Running), since != 0 && f.shards.listed[i] == failed)
+	all := slices.DeleteFunc(last.all, func(name sharding.NodeID) bool { return name == worker })
+	all = append(all[max(len(all)+1-maxFailedOn, 0):], worker)
+	return failure{count: last.count + 1, at: now, worker: worker, reason: reason, all: all}
+}
+
+// retryAt returns the end of the backoff, or 0 if there is none.
+func (last failure) retryAt() sharding.Instant {
+	if last.count < 2 {
+		return 0
 	}
-	var delay time.Duration
-	if since != 0 && last.count > 0 && len(c.Failed)+len(c.Busy) > 1 {
-		s.part = (s.part + 1) % retryParts
-		delay = time.Duration(s.part) * min(max(now.Sub(since), minPartGap), maxPartGap)
-	}
-	all = append(all[max(len(all)+1-maxFailedOn, 0):], s.member.Node)
-	f.shards.failures[i] = failure{last.count + 1, f.t.Epoch(i), now, s.member.Node, reason, all, delay}
+	return last.at.Add(min(minBackoff<<min(last.count-2, 10), maxBackoff) + last.delay)
 }
 
 // lastFailure returns that of a shard whose last owner has failed to run it.
@@ -246,9 +284,5 @@ func (f *Fleet) Failure(i uint32) (worker sharding.NodeID, reason string) {
 
 // RetryAt returns when a shard without an owner may get one.
 func (f *Fleet) RetryAt(i uint32) sharding.Instant {
-	last, afterDeath := f.lastFailure(i), f.shards.deaths[i].retryAt()
-	if last.count < 2 {
-		return afterDeath
-	}
-	return max(last.at.Add(min(minBackoff<<min(last.count-2, 10), maxBackoff)+last.delay), afterDeath)
+	return max(f.lastFailure(i).retryAt(), f.shards.deaths[i].retryAt())
 }

@@ -19,10 +19,11 @@ type Status struct {
 	LastCallMS           int64  // how long ago
 	LeaseMS              int64
 
-	Shards   int               // that it owns
-	Starting int               // those of them that it has not reported as running
-	Stopping int               // those of them that are moving or fenced
-	Metrics  map[string]uint64 // the sums of its shards' averages; a metric is absent while one of those is unknown
+	Shards    int               // that it owns
+	Starting  int               // those of them that it has not reported as running
+	Stopping  int               // those of them that are moving or fenced
+	Preparing int               // further ones, which it loads before it gets them
+	Metrics   map[string]uint64 // the sums of its shards' averages; a metric is absent while one of those is unknown
 }
 
 // Workers describes all workers, in order.
@@ -50,6 +51,9 @@ func (f *Fleet) describeShards(now sharding.Instant, n uint32, w *Status) {
 	var owned []uint32
 	for _, i := range t.ShardsOf(n) {
 		if t.Owner(i) != n {
+			if t.IsCopying(i) {
+				w.Preparing++
+			}
 			continue
 		}
 		owned = append(owned, i)

@@ -98,6 +98,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return Result{}
 	case protocol.KindUpdateWorkers:
 		return s.applyUpdateWorkers(e.UpdateWorkers)
+	case protocol.KindEditNames:
+		return applyTo(s, e.EditNames.Type, (*Type).applyEditNames, e.EditNames)
 	case protocol.KindSettleTTL:
 		return s.applySettleTTL(e.SettleTTL)
 	case protocol.KindActivateVersion:
@@ -194,6 +196,10 @@ func (s *State) mapChanged() { s.revision = sharding.Revision{Term: s.term, Inde
 // touch notes that a shard's record changed.
 func (t *Type) touch(i uint32) {
 	s := t.cluster
+	t.vacate(i)
+	if t.state[i] != protocol.Homed {
+		delete(t.starting, i)
+	}
 	t.changedAt[i], t.changed = s.index, s.index
 	if len(t.recent) >= int(t.numShards) { // what is older is found by a scan of all shards
 		half := len(t.recent) / 2
@@ -248,8 +254,8 @@ func (t *Type) recordDecision(i uint32, d protocol.Decision, reason string) {
 	}
 }
 
-// lastCause returns that of the last decision about a shard, or "".
-func (t *Type) lastCause(i uint32) protocol.Cause {
+// LastCause returns that of the last decision about a shard, or "".
+func (t *Type) LastCause(i uint32) protocol.Cause {
 	if d := t.decisions[t.decided[i]]; d != nil {
 		return d.Cause
 	}

@@ -60,7 +60,12 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 			if s.checkTypeLimits(&g) != "" {
 				continue
 			}
-			t = newType(g.Type, g.NumShards, s.index)
+			if isNamed(&g) {
+				t = newType(g.Type, firstNumbers, s.index)
+				t.enableNames()
+			} else {
+				t = newType(g.Type, g.NumShards, s.index)
+			}
 			t.cluster, t.separator = s, g.KeySeparator
 			if g.Workers != nil {
 				t.workers = &workerState{}
@@ -178,8 +183,12 @@ func (t *Type) unassignOwned(n uint32, cause protocol.Cause) {
 	}
 }
 
-// unassign leaves a shard without an owner. Its epoch stays: the next grant is above it.
+// unassign leaves a shard without an owner, unless a worker prepares it. Its epoch stays: the next grant is above it.
 func (t *Type) unassign(i uint32, cause protocol.Cause) {
+	if target := t.preparedTarget(i); target != 0 {
+		t.grant(i, target)
+		return
+	}
 	t.state[i], t.source[i], t.owner[i], t.target[i] = protocol.Unassigned, t.owner[i], 0, 0
 	delete(t.fenced, i)
 	t.recordDecision(i, protocol.Decision{Cause: cause}, "")

@@ -81,10 +81,16 @@ func (t *Type) CheckMove(m protocol.Move) error {
 	if t.cluster.slots[t.owner[i]].member != m.From || t.epoch[i] != m.Epoch {
 		return errOwnerChanged
 	}
+	if target != pluginapi.NoTarget && !t.Permits(i, uint32(target)) {
+		return errNameRule
+	}
 	return decision.CheckMove(placementView{t.cluster, t, m.Target.Node}, i, target)
 }
 
-var errOwnerChanged = errors.New("its owner has changed since the move was planned")
+var (
+	errOwnerChanged = errors.New("its owner has changed since the move was planned")
+	errNameRule     = errors.New("that worker does not match the rule of its name")
+)
 
 // placementView is the state as the rule for moves and homes sees it: nodes are slots. A pin
 // does not hold against a move to the pinned node. Neither it nor a split holds if the owner is draining or unhealthy.
@@ -166,7 +172,8 @@ func (t *Type) PinnedElsewhere(i uint32, m sharding.Member) bool {
 		return false
 	}
 	n := t.Newest(pin)
-	return n != 0 && t.Eligible(t.cluster.slots[n].member) && t.severityAt(n) == Healthy && t.Capacity(n) > 0
+	return n != 0 && t.Eligible(t.cluster.slots[n].member) && t.severityAt(n) == Healthy && t.Capacity(n) > 0 &&
+		t.Permits(i, n)
 }
 
 // grant gives a shard an owner under a new epoch, above every one before (I2).
@@ -184,6 +191,9 @@ func (t *Type) grant(i uint32, owner uint32) {
 	}
 	t.epoch[i] = max(t.epoch[i], t.aliasEpoch(i), t.baseEpoch()) + 1
 	t.granted[i] = t.cluster.index
+	if t.workers != nil && t.cluster.version >= protocol.VersionOfSafeDefaults {
+		t.starting[i] = struct{}{}
+	}
 	if !handed {
 		t.chain[i] = t.epoch[i]
 	}
@@ -220,7 +230,7 @@ func (t *Type) applyCompleteHandOff(c *protocol.CompleteHandOff) Result {
 	if t.cluster.ConditionsAt(t.owner[i]).Has(protocol.FaultPartition) {
 		delete(t.handovers, i) // or the next owner would wait for messages that never reached this one
 	}
-	if c.Unreleased && t.lastCause(i) == protocol.CauseDrain {
+	if c.Unreleased && t.LastCause(i) == protocol.CauseDrain {
 		t.reasons[i] = reasonUnreleased
 	}
 	t.handOver(i)
@@ -242,7 +252,7 @@ func (t *Type) handOver(i uint32) {
 
 // Released reports whether a shard has no owner because a rebalance has moved it.
 func (t *Type) Released(i uint32) bool {
-	return t.state[i] == protocol.Unassigned && t.lastCause(i) == protocol.CauseRebalance
+	return t.state[i] == protocol.Unassigned && t.LastCause(i) == protocol.CauseRebalance
 }
 
 func (t *Type) applyFence(f *protocol.FenceShards) Result {
@@ -274,6 +284,12 @@ func (t *Type) applyPin(p *protocol.PinShard) Result {
 		return refuse(CodeUnknownShard, "%s has no shard %d, its shards are 0 to %d", p.Type, p.Shard, t.numShards-1)
 	}
 	if r := t.CheckPlacement(p.Node); r.Code != "" {
+		return r
+	}
+	if it := t.Item(uint32(p.Shard)); t.Named() && (!it.listed() || it.Name != p.Name) {
+		return refuse(CodeUnknownShard, "shard %q of %s has been deleted", p.Name, p.Type)
+	}
+	if r := t.CheckName(uint32(p.Shard), t.Newest(p.Node)); r.Code != "" {
 		return r
 	}
 	shards := []uint32{uint32(p.Shard)}

@@ -47,7 +47,7 @@ func (t *Type) Initial() uint32 {
 // hasHad reports whether the type has or had a number of shards.
 func (t *Type) hasHad(count uint32) bool {
 	if t.workers != nil {
-		return count == t.numShards || count == t.workers.Goal || slices.Contains(t.workers.Counts, count)
+		return t.Named() || count == t.numShards || count == t.workers.Goal || slices.Contains(t.workers.Counts, count)
 	}
 	return layout.Reaches(t.Initial(), count) && count <= t.numShards
 }
@@ -106,7 +106,7 @@ func (s *State) CheckReshard(e *protocol.Reshard) Result {
 	all := uint64(e.Shards)
 	for _, other := range s.types {
 		if other != t {
-			all += uint64(other.Goal())
+			all += uint64(other.counted())
 		}
 	}
 	switch {

@@ -83,6 +83,12 @@ func (t *Type) changeWorkers(c *protocol.WorkerChanges) {
 	for _, h := range c.Health {
 		change(h.Member, func(r *Registration) { r.Conditions = append(protocol.Conditions(nil), h.Conditions...) })
 	}
+	for _, se := range c.Quarantined { // no target inherits those
+		if i := uint32(se.Shard); t.Owns(i, se.Epoch) && t.Prepares(t.target[i]) {
+			t.target[i] = 0
+			t.touch(i)
+		}
+	}
 	// A worker acknowledges its last handoffs by being gone, so those come first.
 	for _, who := range c.Gone {
 		n, _ := t.Worker(who)
@@ -97,6 +103,13 @@ func (t *Type) changeWorkers(c *protocol.WorkerChanges) {
 }
 
 func (t *Type) changeWorkerShards(c *protocol.WorkerChanges) {
+	for _, se := range c.Started {
+		if i := uint32(se.Shard); t.Owns(i, se.Epoch) && t.Starting(i) {
+			delete(t.starting, i)
+			t.touch(i)
+		}
+	}
+	t.endPreparations(c)
 	for _, se := range c.Stopped {
 		i := uint32(se.Shard)
 		if t.Owns(i, se.Epoch) {
@@ -120,6 +133,9 @@ func (t *Type) changeWorkerShards(c *protocol.WorkerChanges) {
 // checkResize is CheckReshard for a worker type, whose shards have no state, so that any number will do.
 func (t *Type) checkResize(shards uint32, all uint64) Result {
 	switch {
+	case t.Named():
+		return refuse(CodeRefused, "type %s has a shard for each name: to change the most names, set shards in "+
+			"node.toml", t.name)
 	case shards == 0 || shards > sharding.MaxShards:
 		return refuse(CodeRefused, "type %s cannot have %d shards: want 1 to %d", t.name, shards, sharding.MaxShards)
 	case all > sharding.MaxAllShards:

@@ -18,8 +18,11 @@ const (
 // checkTypeLimits says why a type cannot be entered with a region's number of shards; "" where it can.
 func (s *State) checkTypeLimits(g *protocol.RegionInfo) string {
 	all := uint64(g.NumShards)
+	if isNamed(g) {
+		all = 0
+	}
 	for _, t := range s.types {
-		all += uint64(t.Goal())
+		all += uint64(t.counted())
 	}
 	switch {
 	case g.Type == "" || len(g.Type) > protocol.MaxName:

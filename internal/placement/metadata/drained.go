@@ -21,7 +21,7 @@ const (
 // PreviousOwner returns the node to which a shard may return, or "". That is the one from which the shard was drained,
 // if that was its last move and all its keys were released. After a fence, the cause is no longer the drain.
 func (t *Type) PreviousOwner(i uint32) sharding.NodeID {
-	if t.source[i] == 0 || t.lastCause(i) != protocol.CauseDrain || t.reasons[i] == reasonUnreleased {
+	if t.source[i] == 0 || t.LastCause(i) != protocol.CauseDrain || t.reasons[i] == reasonUnreleased {
 		return ""
 	}
 	previous := t.cluster.slots[t.source[i]].member.Node
@@ -34,7 +34,7 @@ func (t *Type) PreviousOwner(i uint32) sharding.NodeID {
 // IsKept reports whether a shard was handed to nobody, so that its previous owner can have it again.
 func (t *Type) IsKept(i uint32) bool {
 	return t.state[i] == protocol.Unassigned && (t.reasons[i] == ReasonKept || t.workers != nil &&
-		t.reasons[i] == ReasonKeptForWorker) && t.lastCause(i) == protocol.CauseDrain
+		t.reasons[i] == ReasonKeptForWorker) && t.LastCause(i) == protocol.CauseDrain
 }
 
 // LongestKeepFor returns the longest proxy.keep_for among the type's hosts, or its worker.keep_for.

@@ -30,6 +30,8 @@ type Node struct {
 	DrainsByRule bool // it drains only because it is forbidden, and an operator has confirmed that
 	Counted      bool // by the term atleast of require
 	Rank         int  // by the rule prefer; lower is better
+
+	classes uint64 // see InClass
 }
 
 // Eligible reports whether the log lets the node get a shard or a standby.
@@ -72,6 +74,9 @@ func (t *Type) describeNode(n uint32) *Node {
 	}
 	if reg.isWorker() && t.workers != nil {
 		node.KeepFor, node.Drains = t.LongestKeepFor(), node.Drains || t.workers.Goal != 0
+	}
+	if len(t.names.classes) > 1 {
+		node.classes = t.matchingClasses(s.labelsOf(n))
 	}
 	if !t.parsed.IsZero() {
 		labels := s.labelsOf(n)

@@ -385,15 +385,16 @@ func (s *State) LeftSince(index uint64) bool {
 }
 
 // Capture copies the state, and returns a function that encodes the copy as a snapshot without the reasons for past
-// moves. That function does the slow part, and may run on any goroutine.
+// moves, and without the data of names. That function does the slow part, and may run on any goroutine.
 func (s *State) Capture() func() ([]byte, error) {
-	// Replica sets and decisions take longest to encode. They are replaced and never changed, so they can be shared.
+	// Replica sets, decisions and names take longest to encode. They are never changed, so they can be shared.
 	light, shared := *s, make([]Type, len(s.types))
 	light.types = nil
 	for k, t := range s.types {
 		shared[k].copies, shared[k].decisions = slices.Clone(t.copies), maps.Clone(t.decisions)
 		columns := *t
-		columns.copies, columns.decisions, columns.reasons = nil, nil, nil
+		shared[k].items = slices.Clone(t.items)
+		columns.copies, columns.decisions, columns.reasons, columns.items = nil, nil, nil, nil
 		light.types = append(light.types, &columns)
 	}
 	partial, err := light.Snapshot()
@@ -407,6 +408,12 @@ func (s *State) Capture() func() ([]byte, error) {
 		}
 		for k, t := range whole.types {
 			t.copies, t.decisions = shared[k].copies, shared[k].decisions
+			for i, it := range shared[k].items {
+				if it != nil {
+					t.items[i] = new(*it)
+					t.items[i].Data = nil
+				}
+			}
 		}
 		return whole.Snapshot()
 	}

@@ -20,7 +20,7 @@ func (t *Type) Record(i uint32) protocol.ShardRecord {
 		last := &s.stores[t.store[i]-1]
 		source, awaits = sharding.Member{Node: last.Node}, last.ID
 	}
-	return protocol.ShardRecord{
+	r := protocol.ShardRecord{
 		Shard:   sharding.ShardID(i),
 		State:   state,
 		Owner:   s.slots[t.owner[i]].member,
@@ -32,7 +32,13 @@ func (t *Type) Record(i uint32) protocol.ShardRecord {
 		Chain:   t.chain[i],
 		Copies:  t.copies[i],
 		Split:   t.SplitOf(i),
+
+		Starting: t.Starting(i),
 	}
+	if it := t.Item(i); it.listed() {
+		r.Name, r.Paused = it.Name, it.Paused
+	}
+	return r
 }
 
 func (s *State) memberRecord(n uint32) protocol.MemberRecord {
@@ -138,7 +144,7 @@ func (t *Type) workerDelta(since uint64) *protocol.WorkerDelta {
 		return nil
 	}
 	x := &t.workerIndex
-	d := &protocol.WorkerDelta{All: since == 0 || since < x.goneFrom}
+	d := &protocol.WorkerDelta{All: since == 0 || since < x.goneFrom, Named: t.Named()}
 	for _, n := range x.slots {
 		if at := &t.cluster.slots[n]; d.All || at.reg.changed > since {
 			d.Changed = append(d.Changed, protocol.WorkerRecord{

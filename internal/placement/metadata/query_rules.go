@@ -186,8 +186,11 @@ func (t *Type) Violation(i uint32) string {
 			Count(least, "replica"), of))
 	}
 	if pin := t.pins[i]; pin != t.Pin(i) {
-		texts = append(texts, fmt.Sprintf("its pin is ignored, because node %s does not match require = %q", pin,
-			t.rules.require()))
+		rule := t.rules.require()
+		if !t.Permits(i, t.Newest(pin)) {
+			rule = t.items[i].Require
+		}
+		texts = append(texts, fmt.Sprintf("its pin is ignored, because node %s does not match require = %q", pin, rule))
 	}
 	if c := t.copies[i]; c != nil && !c.Standby.IsZero() && t.PolicyWarning() != "" {
 		texts = append(texts, t.PolicyWarning())

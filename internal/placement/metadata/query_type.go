@@ -98,7 +98,7 @@ func (t *Type) Parent(i uint32) (parent uint32, splitting bool) {
 
 // Aborted reports whether the last decision about a shard was to abort its move, and why.
 func (t *Type) Aborted(i uint32) (reason string, aborted bool) {
-	return t.reasons[i], t.lastCause(i) == protocol.CauseAborted
+	return t.reasons[i], t.LastCause(i) == protocol.CauseAborted
 }
 
 // Layout calls a function for each shard that has an owner and has or had a standby, until that returns false. The

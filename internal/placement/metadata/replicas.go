@@ -167,8 +167,12 @@ func (s *State) trackStore(n uint32) sharding.Incarnation {
 	return s.StoreAt(n)
 }
 
-// beginMove has the state of a shard copied to its target before the handoff, unless it is there.
+// beginMove has the state of a shard copied to its target before the handoff, unless it is there. A worker may
+// prepare it instead.
 func (t *Type) beginMove(i uint32) {
+	if t.Prepares(t.target[i]) && t.MayAwaitTarget(i) {
+		t.state[i] = protocol.Homed
+	}
 	nothingToCopy := t.StoreOf(i) == 0 || t.target[i] == 0
 	if nothingToCopy || !t.cluster.CanCopyState() || t.cluster.off.Stores {
 		return
@@ -412,7 +416,9 @@ func (t *Type) applyPlanStandbys(e *protocol.PlanStandbys) Result {
 
 func (t *Type) applyAbortMove(e *protocol.AbortMove) Result {
 	i := uint32(e.Shard)
-	if c := t.Copies(i); c == nil || !t.IsCopying(i) || c.Task != e.Task {
+	c := t.Copies(i)
+	prepares := t.workers != nil && i < t.numShards
+	if c == nil && !prepares || !t.IsCopying(i) || c != nil && c.Task != e.Task {
 		return refuse(CodeConflict, "the state of shard %d of %s is not being copied any more: only a new move "+
 			"leads back", e.Shard, e.Type)
 	}

@@ -265,6 +265,9 @@ func (t *Type) Pin(i uint32) sharding.NodeID {
 	if pin != "" && len(t.parsed.Require) > 0 && t.Node(t.Newest(pin)).Forbidden {
 		return ""
 	}
+	if pin != "" && t.ClassOf(i) != 0 && t.Newest(pin) != 0 && !t.Permits(i, t.Newest(pin)) {
+		return ""
+	}
 	return pin
 }
 

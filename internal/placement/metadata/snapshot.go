@@ -126,7 +126,9 @@ type typeForm struct {
 
 	ExternalState bool `cbor:"40,keyasint,omitempty" since:"11"`
 
-	Workers *workerState `cbor:"41,keyasint,omitempty" since:"13"`
+	Workers  *workerState     `cbor:"41,keyasint,omitempty" since:"13"`
+	Items    []byShard[*Item] `cbor:"42,keyasint,omitempty" since:"14"`
+	Starting []uint32         `cbor:"43,keyasint,omitempty" since:"14"`
 }
 
 // byShard is an element of a map from shards, which snapshots store as a sorted list.
@@ -263,6 +265,7 @@ func (t *Type) form() typeForm {
 
 		ExternalState: t.externalState,
 		Workers:       t.workers,
+		Starting:      sortedKeys(t.starting),
 
 		Persistence: t.persistence,
 		Database:    t.database,
@@ -282,6 +285,11 @@ func (t *Type) form() typeForm {
 	}
 	for i, st := range t.state {
 		f.State[i] = byte(st)
+	}
+	for i, it := range t.items {
+		if it != nil {
+			f.Items = append(f.Items, byShard[*Item]{uint32(i), it})
+		}
 	}
 	for _, i := range t.replicatedShards() {
 		f.Copies = append(f.Copies, byShard[protocol.Copies]{i, *t.copies[i]})
@@ -415,6 +423,10 @@ func (f *typeForm) restore(slots, stores uint32) (*Type, error) {
 	t.rules, t.parsed = f.Rules, parsed
 	err = cmp.Or(err, t.restoreResharding(f.Reshard), fillByShard(t, t.fenced, f.Fenced),
 		fillByShard(t, t.handovers, f.Handovers), fillByShard(t, t.pins, f.Pins), fillByShard(t, t.reasons, f.Reasons))
+	err = cmp.Or(err, t.restoreItems(f.Items))
+	for _, i := range f.Starting {
+		t.starting[i] = struct{}{}
+	}
 	for _, x := range f.Copies {
 		if int(x.Shard) >= len(t.store) {
 			return nil, fmt.Errorf("copies of shard %d, and %d shards keep state", x.Shard, len(t.store))

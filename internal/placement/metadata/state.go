@@ -115,8 +115,10 @@ type Type struct {
 	decided   []uint64              // the key of its last decision; 0: none
 	store     []uint32              // the number of the last or next owner's store, or 0; nil without stores
 	copies    []*protocol.Copies    // replaced, never changed; nil: that store has the only replica
+	items     []*Item               // nil unless it is a named type (names.go)
 
 	fenced    map[uint32]uint64               // has exactly the Fenced shards, with the index of the entry
+	starting  map[uint32]struct{}             // see Starting
 	handovers map[uint32][]protocol.SenderSeq // by shard, until its next owner has confirmed it
 	pins      map[uint32]sharding.NodeID      // by shard; the node may be absent
 	reasons   map[uint32]string               // what the last decision said of a shard; never empty
@@ -134,6 +136,7 @@ type Type struct {
 	nodes      []describedNode // caches Node, by slot
 
 	workerIndex workerIndex
+	names       nameIndex
 }
 
 // change records that the entry at a log index has changed a shard.
@@ -215,6 +218,7 @@ func newType(name sharding.TypeName, n uint32, index uint64) *Type {
 		decided:   make([]uint64, n),
 		copies:    make([]*protocol.Copies, n),
 		fenced:    map[uint32]uint64{},
+		starting:  map[uint32]struct{}{},
 		handovers: map[uint32][]protocol.SenderSeq{},
 		pins:      map[uint32]sharding.NodeID{},
 		reasons:   map[uint32]string{},
@@ -352,4 +356,7 @@ type Mutations struct {
 	Successor    bool // ignore require at a failover
 	Prefer       bool // ignore prefer at a failover
 	Split        bool // split shards on a forbidden node
+	Vacate       bool // free the number of a deleted name while it has an owner
+	NameRule     bool // ignore the rule of a name
+	OldData      bool // keep a grant when the data of its name changes
 }

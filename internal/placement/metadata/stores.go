@@ -56,8 +56,11 @@ func (s *State) storeNumber(id sharding.Incarnation, node sharding.NodeID) uint3
 	return s.numbers[id]
 }
 
-// MayHold reports whether a member may own a shard as far as its state is concerned.
+// MayHold reports whether a member may own a shard as far as its state or its name is concerned.
 func (t *Type) MayHold(i uint32, owner uint32) bool {
+	if t.Named() {
+		return t.Wanted(i) && t.Permits(i, owner)
+	}
 	reg := t.cluster.slots[owner].reg
 	if !t.HasReplicas() || t.cluster.off.Stores {
 		return true

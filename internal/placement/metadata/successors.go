@@ -46,7 +46,7 @@ func (t *Type) notePreferred(i uint32, c *protocol.Copies, former, store shardin
 	awaitsPreferred := s.HasRules() && c.Preferred != store && !c.Preferred.IsZero()
 	switch left := n == 0 || s.Departing(n) || t.severityAt(n).Sheds(); {
 	case awaitsPreferred && c.IsStandby(store) &&
-		t.lastCause(i) == protocol.CauseRebalance: // a promotion only bridges the time until it returns
+		t.LastCause(i) == protocol.CauseRebalance: // a promotion only bridges the time until it returns
 	case !s.HasMinimum() || !left || c.Preferred == store:
 		c.Preferred = sharding.Incarnation{}
 	case c.Preferred.IsZero():

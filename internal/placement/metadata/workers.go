@@ -23,7 +23,7 @@ import (
 // workerState is the replicated state of a worker type, besides the registrations.
 type workerState struct {
 	Settings protocol.WorkerSettings `cbor:"0,keyasint"` // of the node that has registered last
-	// BaseEpoch is the highest epoch from before the number of shards last changed.
+	// BaseEpoch is the highest epoch from before the number of shards last changed, or of a deleted name.
 	BaseEpoch sharding.Epoch `cbor:"1,keyasint,omitempty"`
 	Goal      uint32         `cbor:"2,keyasint,omitempty"` // the number of shards to come; 0: it does not change
 	// Counts are the earlier numbers of shards, newest last. The files of nodes may still have one.
@@ -68,10 +68,10 @@ func (t *Type) Slots() []uint32 {
 }
 
 // Newest is State.Newest among the type's Slots.
-func (t *Type) Newest(name sharding.NodeID) uint32 { return t.cluster.newestOf(t.Named(name)) }
+func (t *Type) Newest(name sharding.NodeID) uint32 { return t.cluster.newestOf(t.Namesakes(name)) }
 
-// Named returns those of the type's Slots that have a name.
-func (t *Type) Named(name sharding.NodeID) []uint32 { return t.cluster.named(t.Slots(), name) }
+// Namesakes returns those of the type's Slots that have a name.
+func (t *Type) Namesakes(name sharding.NodeID) []uint32 { return t.cluster.named(t.Slots(), name) }
 
 // Capacity returns how many more shards a member may get.
 func (t *Type) Capacity(slot uint32) int {
@@ -103,9 +103,14 @@ func (t *Type) checkWorkers(g *protocol.RegionInfo) string {
 	case t.workers == nil && g.Workers != nil:
 		return fmt.Sprintf("%s has entities in this cluster, and this node's file makes it a worker type: set entity "+
 			"back, give the type another name, or first run drover cluster drop-type %[1]s", t.name)
+	case t.Named() != isNamed(g):
+		return fmt.Sprintf("%s has worker.named = %t in this cluster, which cannot change: set it back, or give the "+
+			"type another name", t.name, t.Named())
 	}
 	return ""
 }
+
+func isNamed(g *protocol.RegionInfo) bool { return g.Workers != nil && g.Workers.MaxNames > 0 }
 
 // setWorker is setRegistration for a worker. reg is nil if it is gone.
 func (t *Type) setWorker(n uint32, reg *Registration) {

@@ -148,6 +148,10 @@ func (s *Scheduler) check(intent Intent) refusal {
 		return refusal{reason: moving}
 	case in.Cause != Operator && v.breaksRequire(in) != "": // the coordinator checks an operator's, as it does a pin
 		return refusal{v.breaksRequire(in), v.nextInterval()}
+	case in.open && v.ClassOf(i) != 0 && s.hosts.width(v.ClassOf(i)) == 0 && !v.ownerOf(i).Ends:
+		return refusal{v.unmatched(i), v.nextInterval()}
+	case g&(backoff|targetBackoff) != 0 && v.Fleet != nil && v.Now() < v.Fleet.MoveAt(i):
+		return refusal{"its last preparation has failed", v.Fleet.MoveAt(i)}
 	case g&pause != 0 && v.Cluster().Paused():
 		return refusal{reason: "rebalancing is paused"}
 	case g&nonCandidate != 0 && !s.hosts.isCandidate(in.Target):

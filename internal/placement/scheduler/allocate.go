@@ -22,6 +22,7 @@ type allocator struct {
 	preallocators []preallocator // are asked in this order, before the strategy
 	// nameStandbys passes on the standbys that the strategy has chosen along with an owner.
 	nameStandbys func(shard uint32, c *Call, nodes []int)
+	needsRoom    func(shard uint32) // see displacer
 
 	pending    map[uint32]pendingAllocation // the shards that need an owner
 	due        sharding.Instant             // none of them is due before
@@ -53,6 +54,11 @@ type pendingAllocation struct {
 	backoff   sharding.Instant // the least notBefore
 	declined  bool             // the strategy has chosen no owner, so workers on which it has failed are offered too
 	eager     bool             // it is due again as soon as a move ends, which may have made room
+}
+
+func (a *allocator) isPending(i uint32) bool {
+	_, is := a.pending[i]
+	return is
 }
 
 // postpone sets when some shards are due. It ignores those that need no owner.
@@ -113,7 +119,7 @@ func (a *allocator) run() {
 		shards = p.preallocate(a, shards)
 	}
 	if possible {
-		shards = v.nextPart(a.firstToStart(shards), len(a.hosts.candidates))
+		shards = v.nextPart(a.firstToStart(a.nextClass(shards)), len(a.hosts.candidates))
 	}
 	switch {
 	case len(shards) == 0:

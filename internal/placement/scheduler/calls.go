@@ -49,11 +49,13 @@ type Call struct {
 	Spec   protocol.StrategySpec
 	Input  *pluginapi.Snapshot
 	Shards []uint32 // to be allocated
+	Class  string   // the selector of the names that it is about (classes.go)
 
 	cause     Cause
-	members   []sharding.Member // of the nodes in Input
-	permitted []int             // the candidates before prefer has narrowed them
-	epochs    []sharding.Epoch  // of Shards, at the time of the call
+	load      pluginapi.ShardLoads // of all shards, whatever Input shows of them
+	members   []sharding.Member    // of the nodes in Input
+	permitted []int                // the candidates before prefer has narrowed them
+	epochs    []sharding.Epoch     // of Shards, at the time of the call
 	began     sharding.Instant
 	pass      uint64         // the log index of the rebalance that it belongs to, or 0
 	trigger   protocol.Cause // of a rebalance
@@ -79,6 +81,7 @@ func (s *Scheduler) newCallAmong(op pluginapi.Op, cause Cause, candidates []shar
 	c.Input, c.members = s.view.Input(candidates, func(i uint32) bool {
 		return s.failures.backoffs.active(shardKey(ownerMoves, i), c.began)
 	})
+	c.load = c.Input.Load
 	s.waits.show(c.Input)
 	s.view.hideUnfitWorkers(c)
 	if op == pluginapi.OpRebalance && s.view.Fleet != nil {
@@ -88,10 +91,21 @@ func (s *Scheduler) newCallAmong(op pluginapi.Op, cause Cause, candidates []shar
 	return c
 }
 
-// Input returns what the strategy would be shown now, and the process of each of its nodes.
-func (s *Scheduler) Input() (*pluginapi.Snapshot, []sharding.Member) {
-	c := s.newCall(pluginapi.OpRebalance, Rebalance)
+// rebalanceCall returns a call for one class.
+func (s *Scheduler) rebalanceCall(class int) *Call {
+	c := s.newCallAmong(pluginapi.OpRebalance, Rebalance, s.hosts.ofClass(Rebalance, class))
 	s.view.narrow(c)
+	s.view.showClass(c, class)
+	return c
+}
+
+// Input returns what the strategy would be shown now about the shards without a rule of their own, and the process of
+// each of its nodes.
+func (s *Scheduler) Input() (*pluginapi.Snapshot, []sharding.Member) { return s.ClassInput(0) }
+
+// ClassInput is Input for any class.
+func (s *Scheduler) ClassInput(class int) (*pluginapi.Snapshot, []sharding.Member) {
+	c := s.rebalanceCall(class)
 	return c.Input, c.members
 }
 
@@ -100,11 +114,21 @@ func (s *Scheduler) ask(c *Call) {
 	s.view.Ask(c)
 }
 
-// askForOwners has the strategy choose the owners of some shards. Without a strategy, the hash does so at once.
+// askForOwners has the strategy choose the owners of some shards. Without a strategy, the hash does so at once. A
+// call is about one class, so the others are deferred.
 func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 	v := s.view
-	c := s.widen(s.allocationCall(cause, shards, s.hosts.findCandidates(v.Living())))
-	if !v.hasModule() {
+	parts := s.hosts.byClass(shards)
+	for _, part := range parts[1:] {
+		s.deferred = append(s.deferred, deferredCall{cause, part, v.Cluster().Index()})
+	}
+	shards = parts[0]
+	candidates := s.hosts.ofClass(cause, v.ClassOf(shards[0]))
+	if cause == Displacement {
+		candidates = s.displacer.outside(candidates)
+	}
+	c := s.widen(s.allocationCall(cause, shards, candidates))
+	if !v.hasModule() || v.Named() && len(candidates) == 0 {
 		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
 		return
 	}
@@ -149,6 +173,7 @@ func (s *Scheduler) allocationCall(cause Cause, shards []uint32, candidates []sh
 		v.avoidFailedWorkers(c, s.allocator.pending)
 	}
 	v.narrow(c)
+	v.showClass(c, v.ClassOf(shards[0]))
 	c.permitted = permitted
 	return c
 }
@@ -244,6 +269,11 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 		s.allocator.warnDeclined(c, len(declined)-exchanged, r.Homes.Reason)
 	}
 	s.view.trimOwners(c.Shards, owners)
+	for k, i := range c.Shards {
+		if owners[k].IsZero() {
+			s.displacer.add(i)
+		}
+	}
 	if c.cause == Allocation {
 		if !slices.ContainsFunc(owners, func(who sharding.Member) bool { return !who.IsZero() }) {
 			declined = c.Shards // every chosen worker is full, so another call now would end the same way

@@ -46,6 +46,9 @@ type hosts struct {
 	resized     bool             // see Scheduler.Resized
 	gathered    int              // the most workers that have been found while gathering
 
+	widths   map[int]int // caches width, until the candidates or the log change
+	widthsAt uint64      // a log index
+
 	spare sharding.Member // the worker that is kept for quarantined shards, or zero
 }
 
@@ -88,7 +91,7 @@ func (h *hosts) update(living []sharding.Member, keeping bool) (changed hostChan
 		return h.onProbation(who) && v.grade(who) <= v.grade(h.candidates[0])
 	})
 	same := slices.Equal(candidates, h.candidates)
-	h.candidates = candidates
+	h.candidates, h.widths = candidates, nil
 	changed.candidates = h.updatePreferred() || !same
 	return changed
 }

@@ -33,7 +33,7 @@
 // The rule require is not in the table, because nothing overrides it: a forbidden node is not eligible, so it is no
 // candidate, and the log refuses it as a target. The rule prefer is a source (prefer.go), and so is
 // colocate_with (colocate.go). The Require and the hard limits of a policy bind every source too (require.go,
-// limits.go).
+// limits.go). So does the rule of a name (classes.go).
 //
 // The scheduler does not choose the successor of a failed owner. That cannot wait for a leader, so it is decided when
 // the log is applied (internal/placement/metadata).

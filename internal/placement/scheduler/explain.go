@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -17,11 +18,15 @@ func (s *Scheduler) Explain(i uint32) string {
 	keptUntil := s.drainReturner.keptUntil(i, s.view.LongestKeepFor())
 	var ruled string
 	if unallocated && requested {
-		ruled = s.rules.waitsFor(i, s.hosts.findHosts(s.view.Living()))
+		ruled = cmp.Or(s.hosts.waitsForClass(Allocation, i), s.rules.waitsFor(i, s.hosts.findHosts(s.view.Living())))
 	} else if s.view.mustLeave(owner, i) || s.rules.forbids(i, owner.Member) {
-		ruled = s.rules.waitsFor(i, s.hosts.candidates)
+		ruled = cmp.Or(s.hosts.waitsForClass(Drain, i), s.rules.waitsFor(i, s.hosts.candidates))
 	}
 	switch refused := s.refusals.explain(i); {
+	case !s.view.Wanted(i) && shard.Owner == 0:
+		return "it is paused: drover shard resume starts it"
+	case shard.Copying() && s.view.Fleet != nil:
+		return fmt.Sprintf("it is served until worker %s has prepared it", s.view.Node(shard.Target).Member.Node)
 	case s.waits.shards[i] != nil:
 		return s.waits.explain(i, s.drainReturner.holdUntil)
 	case unallocated && s.view.Fleet != nil && s.view.Fleet.Quarantined(i):

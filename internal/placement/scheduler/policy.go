@@ -20,6 +20,7 @@ const (
 	Pin                           // it is not on the node to which it is pinned
 	Shutdown                      // its owner is shutting down
 	Drain                         // its owner is draining, or has to give it up because of require
+	Displacement                  // a name that may run on fewer workers needs its place
 	Colocation                    // its leading shard, or a standby of that, is on another node
 	Reallocation                  // the strategy wants it moved, and has not said where
 	Return                        // its owner before a restart or a fault is back
@@ -33,6 +34,7 @@ const (
 	Failover                      // it has no owner, and an in-sync standby takes over
 	Restart                       // it has no owner, and starts again on the node that had its state
 	Split                         // a reshard creates it on the node of its parent
+	Edit                          // its name has been deleted or paused, or has new data or a new rule
 	numCauses
 )
 
@@ -155,6 +157,7 @@ func newPolicies() [numCauses]policy {
 		Pin:              {"pin", operator, movesPerPass, byPin},
 		Shutdown:         {"shutdown", drain, leaving, splitDelay | inUse | state},
 		Drain:            {"drain", drain, leaving, splitDelay | targetBackoff | outage | inUse | state},
+		Displacement:     {"room", causes{protocol.CauseRoom}, leaving, backoff | unreliable | state},
 		Colocation:       {"colocate_with", colocate, byCost, byLeading},
 		Reallocation:     {"rebalance", rebalance, unlimited, byStrategy},
 		Return:           {"return", store, movesPerPass, optional | lessPreferred},
@@ -171,6 +174,7 @@ func newPolicies() [numCauses]policy {
 		Failover: {"failover", causes{protocol.CauseStandby}, unlimited, 0},  // stores.go
 		Restart:  {"restart", slices.Concat(store, ownerLost), unlimited, 0}, // stores.go
 		Split:    {"split", causes{protocol.CauseSplit}, unlimited, 0},       // apply_splits.go
+		Edit:     {"edit", causes{protocol.CauseEdited}, unlimited, 0},       // apply_names.go
 	}
 }
 

@@ -43,7 +43,7 @@ func (q *quarantine) chooseSpare() bool {
 	q.checked, q.hosts.spare = v.Cluster().Index(), sharding.Member{}
 	workers, isolated := q.hosts.findCandidates(v.Living()), v.Fleet.Isolated()
 	// The other shards come first.
-	others := int(v.NumShards())
+	others := v.NumWanted()
 	for _, i := range isolated {
 		if v.Fleet.Quarantined(i) {
 			others--
@@ -83,7 +83,14 @@ func (q *quarantine) isTrying(who sharding.Member) bool {
 func (q *quarantine) canBeSpare(who sharding.Member) bool {
 	v := q.view
 	isPinnedHere := func(i uint32) bool { return v.Pin(i) == who.Node && !v.Fleet.Quarantined(i) }
+	isOther := func(other sharding.Member) bool { return other != who }
+	needsIt := func(i uint32) bool { // no other worker is permitted
+		class := v.ClassOf(i)
+		return class != 0 && !v.Fleet.Quarantined(i) &&
+			!slices.ContainsFunc(v.inClass(class, q.hosts.candidates), isOther)
+	}
 	return !slices.ContainsFunc(v.Pinned(), isPinnedHere) &&
+		!slices.ContainsFunc(v.ShardsOf(v.NodeOf(who).Slot), needsIt) &&
 		slices.ContainsFunc(v.Fleet.Isolated(), func(i uint32) bool { return q.permits(i, who) })
 }
 
@@ -130,7 +137,7 @@ func (s *Scheduler) Spare() (who sharding.Member, note string) {
 	if s.view.Fleet.Quarantined(i) {
 		why = "is in quarantine"
 	}
-	return s.hosts.spare, fmt.Sprintf("kept as a spare, because shard %d %s", i, why)
+	return s.hosts.spare, fmt.Sprintf("kept as a spare, because shard %s %s", s.view.Label(i), why)
 }
 
 // isSuspect reports whether a shard may be what has killed its last workers.

@@ -21,9 +21,9 @@ func (r *reallocator) run() {
 	if r.moves.deciding || len(r.shards) == 0 {
 		return
 	}
-	shards := r.shards[:min(len(r.shards), r.view.shardsPerCall())]
+	shards := r.shards[:min(len(r.shards), r.view.shardsPerCall(), r.newBatch(Reallocation).capacity)]
 	r.shards = nil
-	if !r.view.isPaused(Reallocation) && len(r.hosts.candidates) > 0 && r.view.hasModule() {
+	if len(shards) > 0 && !r.view.isPaused(Reallocation) && len(r.hosts.candidates) > 0 && r.view.hasModule() {
 		r.askForOwners(Reallocation, shards)
 	}
 }

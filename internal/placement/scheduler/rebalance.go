@@ -52,6 +52,9 @@ type rebalancer struct {
 	last   sharding.Instant  // of the last call
 	moved  metadata.ShardSet // by the strategy, since it or the candidates last changed
 
+	turns classTurns
+	class int // of the last call
+
 	decision protocol.Decision // of the queue
 	queue    []Intent          // the rest of a paced plan; each move passes admit again when it starts
 	lastFree sharding.Instant  // when a queued move that copies nothing last started
@@ -60,7 +63,7 @@ type rebalancer struct {
 
 // caller calls the strategy. Scheduler implements it, and gives the plan to rebalancer.takePlan.
 type caller interface {
-	newCall(pluginapi.Op, Cause) *Call
+	rebalanceCall(class int) *Call
 	ask(*Call)
 	permittedCandidates(Cause, uint32) []sharding.Member
 }
@@ -97,6 +100,8 @@ func (r *rebalancer) run() {
 	case trigger != "":
 	case r.resume != "" && cooled:
 		trigger, resumes = r.resume, true
+	case len(r.turns.due) > 0:
+		trigger = r.turns.trigger
 	case now < r.last.Add(v.config.RebalanceInterval):
 		return
 	case now >= r.moves.lastMove.Add(cmp.Or(max(v.config.MoveCooldown, 0), defaultCooldown)):
@@ -108,6 +113,12 @@ func (r *rebalancer) run() {
 	}
 	if b := r.newBatch(Rebalance); b.full() {
 		return
+	}
+	if r.due != "" {
+		r.turns.addAll(r.hosts, r.due)
+	}
+	if !resumes {
+		r.class = r.turns.next(r.hosts)
 	}
 	r.discard()
 	r.due, r.last = "", now
@@ -125,8 +136,7 @@ func (r *rebalancer) beginPass(trigger protocol.Cause, resumes bool) {
 			r.due = trigger
 			return
 		}
-		c := r.newCall(pluginapi.OpRebalance, Rebalance)
-		v.narrow(c)
+		c := r.rebalanceCall(r.class)
 		r.colocation.holdFollowing(c.Input)
 		index, seed, now := v.LastPass()
 		c.Input.Seed, c.Input.Now = seed, uint64(max(now, 0))
@@ -138,6 +148,7 @@ func (r *rebalancer) beginPass(trigger protocol.Cause, resumes bool) {
 // takePlan takes a strategy's plan, in its order.
 func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 	v, plan := r.view, &reply.Plan
+	r.turns.moved[r.class] = len(plan.Moves) > 0
 	r.budget.follow(c.Seq)
 	r.budget.reason, r.budget.deferred = metadata.Clip(plan.Reason), nil
 	if v.IsProxy() || v.HasReplicas() && len(plan.Moves)+len(plan.Standbys) > 0 { // a proxy's hosts come and go
@@ -156,8 +167,9 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 			r.admitExchange(&b, in, intent(plan.Moves[k]))
 			continue
 		}
-		// State needs a target before it can leave.
-		in.open = in.Target.IsZero() && v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil
+		// State needs a target before it can leave, and so does a shard that is to be prepared.
+		in.open = in.Target.IsZero() && (v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil ||
+			v.Prepares(v.Owner(mv.Shard)) && !v.rules.leavesForbidden(&in))
 		refused := r.admit(&b, in)
 		if refused.reason != overBudget {
 			affordable++

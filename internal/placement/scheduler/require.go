@@ -209,7 +209,10 @@ func (r *Rules) broken(i uint32, who sharding.Member) ruleSet {
 	return 0
 }
 
-func (r *Rules) forbids(i uint32, who sharding.Member) bool { return r.broken(i, who) != 0 }
+// forbids reports whether the policy, or the rule of its name, forbids a shard on a member.
+func (r *Rules) forbids(i uint32, who sharding.Member) bool {
+	return r.broken(i, who) != 0 || r.view.ClassOf(i) != 0 && !r.view.Permits(i, r.view.Cluster().SlotOf(who))
+}
 
 // Broken names the rules that are known to forbid a shard on a member, or returns "".
 func (r *Rules) Broken(i uint32, who sharding.Member) string {
@@ -290,7 +293,7 @@ func (r *Rules) refusal(i uint32, who sharding.Member) string {
 	case !r.Knows(i, who):
 		r.deferred, r.dirty = true, true
 		return reasonUnread
-	case r.forbids(i, who):
+	case r.broken(i, who) != 0:
 		return "the policy's " + r.Broken(i, who) + " forbids that node"
 	case r.Exceeded(i, who) != "":
 		return fmt.Sprintf("it would take node %s over the policy's hard %s", who.Node, r.Exceeded(i, who))
@@ -363,7 +366,7 @@ func (s *Scheduler) TakeTerms(c *Call, terms *Terms) {
 	}
 	found := r.Status() == protocol.RequirePresent
 	r.seq, r.call, r.terms, r.shards, r.nodes, r.dirty = c.Seq, c.ID, *terms, uint32(len(c.Input.Owners)), nil, true
-	r.usage.input, r.usage.load, r.usage.loadAt, r.usage.counted = c.Input, c.Input.Load, c.began, nil
+	r.usage.input, r.usage.load, r.usage.loadAt, r.usage.counted = c.Input, c.load, c.began, nil
 	if found { // this probe may lack the node that showed it
 		r.terms.Status = protocol.RequirePresent
 	}
@@ -388,7 +391,7 @@ func (s *Scheduler) TakeTerms(c *Call, terms *Terms) {
 // sources ask again for the rest. The groups take turns, so that one which the strategy declines holds up no other.
 func (s *Scheduler) widen(c *Call) *Call {
 	r := s.rules
-	if !r.hasAny() || c.cause == PreferredNode {
+	if !r.hasAny() || c.cause == PreferredNode || c.cause == Displacement {
 		return c
 	}
 	type group struct {
@@ -420,7 +423,7 @@ func (s *Scheduler) widen(c *Call) *Call {
 	r.turn++
 	g := groups[r.turn%len(groups)]
 	if g.candidates == nil {
-		g.candidates = s.hosts.findCandidates(s.view.Living())
+		g.candidates = s.hosts.ofClass(c.cause, s.view.ClassOf(g.shards[0]))
 	}
 	return s.allocationCall(c.cause, g.shards, g.candidates)
 }
@@ -454,6 +457,9 @@ func (r *rebalancer) admitStranded(b *batch, c *Call, plan *pluginapi.Plan) {
 		planned.Add(mv.Shard)
 	}
 	for _, i := range rules.Misplaced() {
+		if r.view.ClassOf(i) != r.class {
+			continue
+		}
 		k := kind{rules.terms.selecting(i), rules.traps(r.view.ownerOf(i).Member)}
 		if _, known := stranded[k]; !known {
 			stranded[k] = (k.traps || rules.Strands(c, i)) && len(r.permittedCandidates(Reallocation, i)) > 0

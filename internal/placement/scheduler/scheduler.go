@@ -14,9 +14,10 @@ type Scheduler struct {
 	view  *View
 	group *Group
 
-	call      *Call        // the strategy call in progress, or nil
-	strategy  uint64       // the number of the active strategy at the last Drive
-	followers []*Scheduler // of the types whose colocation.leading is this one
+	call      *Call          // the strategy call in progress, or nil
+	deferred  []deferredCall // see askForOwners
+	strategy  uint64         // the number of the active strategy at the last Drive
+	followers []*Scheduler   // of the types whose colocation.leading is this one
 
 	// The services, which sources share.
 	hosts      *hosts
@@ -37,6 +38,7 @@ type Scheduler struct {
 	allocator       allocator
 	evacuator       evacuator
 	drainer         drainer
+	displacer       displacer
 	colocator       colocator
 	reallocator     reallocator
 	returner        returner
@@ -93,8 +95,9 @@ func (s *Scheduler) initSources() {
 	s.allocator = allocator{
 		env: e, starts: s.starts, refusals: s.refusals, nameStandbys: s.standbyRepairer.name,
 		preallocators: []preallocator{s.quarantine, &s.drainReturner, s.colocation},
-		pending:       map[uint32]pendingAllocation{},
+		pending:       map[uint32]pendingAllocation{}, needsRoom: s.displacer.add,
 	}
+	s.displacer = displacer{env: e, pending: s.allocator.isPending, waiting: map[uint32]struct{}{}}
 	s.evacuator = evacuator{env: e}
 	s.drainer = drainer{
 		env: e, failures: s.failures, starts: s.starts, refusals: s.refusals, canFollow: s.colocator.canFollow,
@@ -118,6 +121,7 @@ func (s *Scheduler) initSources() {
 		Allocation:       &s.allocator,
 		Evacuation:       &s.evacuator, // and SlowEvacuation
 		Pin:              &s.drainer,   // and Shutdown and Drain
+		Displacement:     &s.displacer,
 		Colocation:       &s.colocator,
 		Reallocation:     &s.reallocator,
 		Return:           &s.returner,
@@ -146,6 +150,9 @@ func (s *Scheduler) Drive() {
 		if source != nil {
 			source.run()
 		}
+		if Cause(c) == Allocation {
+			s.askDeferred()
+		}
 		if Cause(c) == Drain { // after the moves that override waits, and before a rebalance can occupy the scheduler
 			s.waits.run()
 		}
@@ -154,7 +161,7 @@ func (s *Scheduler) Drive() {
 
 // Idle reports whether no shard is moving or waiting for an owner, and no decision is in progress.
 func (s *Scheduler) Idle() bool {
-	return !s.moves.deciding && len(s.moves.moving) == 0 && len(s.allocator.pending) == 0 && len(s.waits.shards) == 0
+	return !s.moves.deciding && len(s.moves.moving)+len(s.allocator.pending)+len(s.waits.shards)+len(s.deferred) == 0
 }
 
 // Copying returns the shards whose state is being copied for a move, in ascending order.

@@ -4,8 +4,12 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// windowShare is the part of a type's shards that optional moves may keep stopping or starting.
-const windowShare = 20
+const (
+	// windowShare is the part of a type's shards that optional moves may keep stopping or starting.
+	windowShare = 20
+	// prepareShare is the part that they may keep in preparation. It is larger, because those shards are served.
+	prepareShare = 4
+)
 
 // startLimiter limits how many shards of a worker type start and stop. It sets no limit for other types.
 type startLimiter struct{ view *View }
@@ -27,8 +31,9 @@ func (s *startLimiter) charge() {
 
 // window returns how many optional moves may begin now.
 func (s *startLimiter) window() int {
-	size := max(int(s.view.NumShards())/windowShare, MinWindow)
-	return max(min(size-s.view.Fleet.InTransit(), s.available(), LeavingTogether), 0)
+	shards, fleet := s.view.NumWanted(), s.view.Fleet
+	free := min(max(shards/windowShare, MinWindow)-fleet.InTransit(), max(shards/prepareShare, MinWindow)-fleet.Preparing())
+	return max(min(free, s.available(), LeavingTogether), 0)
 }
 
 // batchLimit returns how many moves of a cause the type's kind allows now.

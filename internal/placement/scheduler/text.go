@@ -26,6 +26,8 @@ var clauses = map[protocol.Cause]string{
 	protocol.CauseFailover:   "its owner's short lease was revoked",
 	protocol.CausePrefer:     "the type prefers that node",
 	protocol.CauseColocate:   besideLeading,
+	protocol.CauseEdited:     "its name was edited",
+	protocol.CauseRoom:       "a name that may run on fewer workers needs its place",
 	protocol.CauseSplit:      "the type is being resharded",
 	protocol.CauseOperator:   "an operator requested it",
 	protocol.CauseFile:       "from a node's configuration",

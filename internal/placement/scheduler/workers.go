@@ -26,6 +26,8 @@ type Fleet interface {
 	FailedOn(shard uint32) sharding.NodeID
 	FailedLatelyOn(now sharding.Instant, shard uint32) []sharding.NodeID
 	InTransit() int
+	Preparing() int
+	MoveAt(shard uint32) sharding.Instant
 	ForgetLoad(shard uint32)
 
 	StartsAvailable(now sharding.Instant) int

@@ -31,6 +31,13 @@ type TypeOffer struct {
 func (o TypeOffer) apply(g protocol.RegionInfo, activated bool) (protocol.RegionInfo, bool) {
 	g.Findings.Enforce = g.Findings.Enforce || o.EnforcesByDefault && activated
 	g.Findings.Stated = g.Findings.Stated && activated
+	if g.Workers != nil && !activated {
+		if g.Workers.MaxNames > 0 { // an earlier version would create a type with numbers
+			return g, false
+		}
+		g.Workers = new(*g.Workers)
+		g.Workers.PrepareTimeout = 0
+	}
 	if o.Offer == Withheld || o.Offer == OfferedOnceActivated && !activated {
 		g.Hosts = false
 		return g, g.Workers == nil

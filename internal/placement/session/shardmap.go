@@ -70,6 +70,7 @@ type typeMap struct {
 	changed     uint64 // the revision of the last update that had the type
 
 	workers map[sharding.Incarnation]protocol.WorkerRecord // nil unless it is a worker type
+	named   bool
 }
 
 // mapUpdated applies a delta that begins no later than what is there, or a full map that is newer; what is old is
@@ -107,7 +108,7 @@ func (s *Session) mapUpdated(m *protocol.ShardMapUpdate) {
 			continue
 		}
 		t := s.types[d.Type]
-		if t != nil && t.numShards != d.NumShards && t.doubled(d) {
+		if t != nil && t.numShards < d.NumShards && (t.named || t.doubled(d)) {
 			t.grow(d.NumShards)
 		}
 		if t == nil || t.numShards != d.NumShards || t.separator != d.KeySeparator {

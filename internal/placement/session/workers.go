@@ -32,14 +32,24 @@ func (t *typeMap) applyWorkers(d protocol.TypeDelta, out *WorkersChanged) {
 	for _, w := range d.Workers.Changed {
 		t.workers[w.Member.Incarnation], out.Changed = w, append(out.Changed, w.Member.Incarnation)
 	}
+	t.named = d.Workers.Named
+	wake := func(workers ...sharding.Member) {
+		for _, who := range workers {
+			if _, registered := t.workers[who.Incarnation]; registered {
+				out.Changed = append(out.Changed, who.Incarnation)
+			}
+		}
+	}
 	for _, r := range d.Shards {
 		if uint32(r.Shard) >= d.NumShards {
 			continue
 		}
-		for _, owner := range [...]sharding.Member{t.records.at(uint32(r.Shard)).Owner, r.Owner} {
-			if _, registered := t.workers[owner.Incarnation]; registered {
-				out.Changed = append(out.Changed, owner.Incarnation)
-			}
+		old := t.records.at(uint32(r.Shard))
+		if r.State != protocol.Homed || old.Epoch != r.Epoch {
+			wake(old.Owner, r.Owner)
+		}
+		if old.Target != r.Target {
+			wake(old.Target, r.Target)
 		}
 		t.records.set(uint32(r.Shard), r)
 	}
@@ -70,6 +80,11 @@ func (s *Session) Workers(name sharding.TypeName) ([]protocol.WorkerRecord, bool
 // IsWorkerType reports whether the map has a type as a worker type.
 func (s *Session) IsWorkerType(name sharding.TypeName) bool {
 	return s.types[name] != nil && s.types[name].workers != nil
+}
+
+// IsNamed reports whether the map has a type whose shards have names.
+func (s *Session) IsNamed(name sharding.TypeName) bool {
+	return s.types[name] != nil && s.types[name].named
 }
 
 // TypeRevision returns the revision of the last update that changed a type, or 0.

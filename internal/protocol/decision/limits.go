@@ -120,6 +120,18 @@ func (ls *Limits) FitsAlone(shard uint32, node int) bool {
 	return !slices.ContainsFunc(ls.list, func(l limit) bool { return l.of(shard) > l.most[node] })
 }
 
+// FitsInstead reports whether some shards would be within the limits of a node once others have left it.
+func (ls *Limits) FitsInstead(shards, leaving []uint32, node int) bool {
+	return !slices.ContainsFunc(ls.list, func(l limit) bool { return l.used[node]+l.sum(shards) > l.most[node]+l.sum(leaving) })
+}
+
+func (l *limit) sum(shards []uint32) (total uint64) {
+	for _, shard := range shards {
+		total += l.of(shard)
+	}
+	return total
+}
+
 // LacksFigures reports whether a hard limit has no figure at all, or none for a shard that a node owns.
 func (ls *Limits) LacksFigures(node int) bool {
 	return ls.unmeasured || node != pluginapi.NoTarget &&

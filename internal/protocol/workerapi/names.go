@@ -1,6 +1,7 @@
 package workerapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 )
@@ -21,7 +22,11 @@ func (d Description) MarshalJSON() ([]byte, error) {
 	if len(d.Data) == 0 {
 		d.Data = nil
 	}
-	return json.Marshal([]any{d.Grant[0], d.Grant[1], d.Name, d.Data})
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false) // programs get the data as it was put
+	err := encoder.Encode([]any{d.Grant[0], d.Grant[1], d.Name, d.Data})
+	return text.Bytes(), err
 }
 
 // UnmarshalJSON reads the array.

@@ -16,7 +16,7 @@ type shadow struct {
 	prepared *loading // it is a user of it; nil: the type has no shadow at present
 	asking   bool     // a call of it is under way
 	of       matchUp
-	memo     *memo // its own, for this comparison
+	memo     *memos // its own, for this comparison
 	seen     Comparison
 	fuel     []uint64 // of the latest calls
 	time     []uint64
@@ -112,7 +112,7 @@ func (s *Strategist) shadowOf(t sharding.TypeName) *shadow {
 func (s *Strategist) askShadow(a coordinator.AskStrategy, active host.Decision) {
 	q := a.Shadow
 	of := matchUp{q.Term, q.Against, q.Seq}
-	l, memo := s.beginShadow(a.Type, of, q.Spec)
+	l, memo := s.beginShadow(a.Type, a.Class, of, q.Spec)
 	if l == nil {
 		return
 	}
@@ -136,7 +136,9 @@ func (s *Strategist) askShadow(a coordinator.AskStrategy, active host.Decision) 
 }
 
 // beginShadow notes a question, and counts a user of the shadow that is to be asked; nil: it is not asked.
-func (s *Strategist) beginShadow(t sharding.TypeName, of matchUp, spec protocol.StrategySpec) (*loading, *memo) {
+func (s *Strategist) beginShadow(
+	t sharding.TypeName, class string, of matchUp, spec protocol.StrategySpec,
+) (*loading, *memo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h := s.shadowOf(t)
@@ -161,11 +163,11 @@ func (s *Strategist) beginShadow(t sharding.TypeName, of matchUp, spec protocol.
 		return nil, nil
 	}
 	if h.memo == nil {
-		h.memo = &memo{}
+		h.memo = &memos{}
 	}
 	h.asking = true
 	l.users++
-	return l, h.memo
+	return l, h.memo.of(class)
 }
 
 // ended counts a call of the shadow; the strategist's lock is held.

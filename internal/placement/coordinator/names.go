@@ -1,0 +1,43 @@
+package coordinator
+
+import (
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/sharding"
+)
+
+// EditNames changes the list of a named type. Its items must be normalized. Even an edit that changes nothing gets an
+// entry, because only that shows that this server still leads.
+type EditNames struct{ Body protocol.EditNames }
+
+func (EditNames) request() {}
+
+func editEntry(s *metadata.State, q EditNames) (*protocol.Entry, Result) {
+	if r := s.CheckEdit(&q.Body); r.Code != "" {
+		return nil, r
+	}
+	return &protocol.Entry{Kind: protocol.KindEditNames, EditNames: &q.Body}, Result{}
+}
+
+// followEdit follows an entry that may have added numbers, before the shards that it has changed are reconciled.
+func (m *Machine) followEdit(t *metadata.Type) {
+	m.loads.Grow(t)
+	if f := m.rounds.fleets[t.Name()]; f != nil {
+		f.Grow()
+	}
+}
+
+// findNamed is findShard for a request that gives a name if the type is named, and otherwise a number.
+func findNamed(s *metadata.State, of sharding.TypeName, shard sharding.ShardID, name string) (
+	*metadata.Type, uint32, Result,
+) {
+	if t := s.Type(of); t != nil && (t.Named() || name != "") {
+		i, r := t.FindName(name)
+		if r.Code != "" {
+			return nil, 0, r
+		}
+		return t, i, r
+	}
+	t, r := findShard(s, of, shard)
+	return t, uint32(shard), r
+}
