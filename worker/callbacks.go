@@ -52,14 +52,14 @@ func (e *userError) Unwrap() error { return e.cause }
 // handle starts the handler of a shard.
 func (w *Worker) handle(ctx context.Context, s *Shard) {
 	finish := func(err error) {
-		expected := ctx.Err() != nil && errors.Is(err, context.Canceled)
+		expected := ctx.Err() != nil && (errors.Is(err, context.Canceled) || s.Epoch() == 0 && errors.Is(err, ErrNotHeld))
 		s.cancel()
 		w.mu.Lock()
 		s.err = err
 		s.finish()
 		w.mu.Unlock()
 		if err != nil && !expected {
-			w.log.Error("a shard's handler has failed", "shard", s.ID(), "epoch", s.Epoch(), "error", err)
+			w.log.Error("a shard's handler has failed", "shard", s.Name(), "epoch", s.Epoch(), "error", err)
 		}
 	}
 	if w.config.Handle == nil { // the worker only serves requests

@@ -21,6 +21,8 @@ const (
 	clusterHeader = "Drover-Cluster"
 	// quietTime is the least time between two log lines about failed calls.
 	quietTime = 10 * time.Second
+	// maxReply allows for descriptions in which JSON escapes every byte.
+	maxReply = workerapi.MaxCall + 6*workerapi.MaxDescriptions
 )
 
 var errAbandoned = errors.New("no answer in time")
@@ -99,7 +101,7 @@ func (w *Worker) request(
 	}
 	defer response.Body.Close()
 	a := answer{status: response.StatusCode, cluster: response.Header.Get(clusterHeader)}
-	a.body, err = io.ReadAll(io.LimitReader(response.Body, workerapi.MaxCall))
+	a.body, err = io.ReadAll(io.LimitReader(response.Body, maxReply))
 	if err != nil {
 		return answer{}, fmt.Errorf("read the answer of %s: %w", host, err)
 	}

@@ -206,7 +206,7 @@ func (h *Holder) renew(r *workerapi.Reply, sentAt sharding.Instant) {
 	if h.config.Mutations.LeaseFromReply {
 		sentAt = h.now
 	}
-	h.seen, h.count = r.Revision, r.Shards
+	h.seen, h.count, h.named = r.Revision, r.Shards, r.Named
 	h.lease = time.Duration(min(r.LeaseMS, maxLease.Milliseconds())) * time.Millisecond
 	h.expiry = sentAt.Add(h.lease)
 	h.leased = h.covered(h.now)
@@ -221,7 +221,7 @@ func isValid(r *workerapi.Reply) bool {
 	if r.LeaseMS <= 0 {
 		return r.LeaseMS == 0 && r.State != ""
 	}
-	return r.Shards > 0 && !slices.ContainsFunc(r.Run, isBad) && !slices.ContainsFunc(r.Stop, isBad)
+	return r.Shards > 0 && !slices.ContainsFunc(slices.Concat(r.Run, r.Stop, r.Prepare), isBad)
 }
 
 func (c *calls) isForeign(cluster string) bool {

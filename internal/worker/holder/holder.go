@@ -23,6 +23,8 @@ const Never = sharding.Instant(math.MaxInt64)
 
 const (
 	defaultLeaveTimeout = 20 * time.Second
+	// prepareLeaveTimeout outlasts the default of worker.prepare_timeout, for which successors may prepare.
+	prepareLeaveTimeout = 6 * time.Minute
 	// exitTimeout is how long a worker that has stopped following the leader waits for its shards to end, and for the
 	// reply to its last call.
 	exitTimeout = 5 * time.Second
@@ -43,8 +45,9 @@ type Config struct {
 	Home         int            // the index of the node to prefer, which should be random
 	Keep         bool           // hold shards beyond the lease while no node answers
 	Linger       time.Duration  // hold a shard for this long after acknowledging its stop
-	LeaveTimeout time.Duration  // how long a leaving worker waits for handoffs; 0 stands for 20 seconds
+	LeaveTimeout time.Duration  // how long a leaving worker waits for handoffs; 0 stands for the default
 	Mutations    Mutations
+	Prepare      bool // load shards before they are granted
 }
 
 // Mutations each break one safety rule, so that tests can show that they notice.
@@ -79,10 +82,13 @@ type (
 		Seq    uint64
 		Failed bool
 	}
-	// Started says that the shard of a [Start] is running.
+	// Prepared says that the shard of a [Prepare] has loaded, and waits for its grant. After [Promote] it is ignored.
+	Prepared struct{ Grant workerapi.Grant }
+	// Started says that the shard of a [Start] or a [Promote] is running. With Config.Prepare, a restart needs it too.
 	Started struct{ Grant workerapi.Grant }
 	// Ended says that nothing works on the shard of a [Start] any more. After a [Stop] it is the acknowledgement.
-	// Otherwise the shard has failed, or is started again after a backoff if Err is nil.
+	// Otherwise the shard has failed, or is started again after a backoff if Err is nil. A preparation ends likewise,
+	// but is never started again. After [Promote], Grant is the new one.
 	Ended struct {
 		Grant workerapi.Grant
 		Err   error
@@ -97,6 +103,7 @@ func (Tick) event()           {}
 func (Replied) event()        {}
 func (CallFailed) event()     {}
 func (WaitEnded) event()      {}
+func (Prepared) event()       {}
 func (Started) event()        {}
 func (Ended) event()          {}
 func (HealthChecked) event()  {}
@@ -125,21 +132,29 @@ type (
 	Start struct {
 		Grant  workerapi.Grant
 		Shards uint32
+		Name   string // empty unless the type is named
+		Data   string // JSON; likewise
 	}
-	// Stop tells a shard to stop. It comes at most once for each Start.
+	// Prepare starts to load a shard that is not held. Its Grant has the epoch of the present owner.
+	Prepare Start
+	// Promote gives a grant to the preparation of its shard, loaded or not, which then counts as a [Start] of that.
+	Promote struct{ Grant workerapi.Grant }
+	// Stop tells a shard to stop. It comes at most once for each Start or Prepare.
 	Stop struct {
 		Grant workerapi.Grant
-		Lost  bool // without a handoff
+		Lost  bool // it was held, and had no handoff
 	}
 	// Exit is the last command. Nothing is held after it. Err is nil if the worker has left as requested.
 	Exit struct{ Err error }
 )
 
-func (Send) command()  {}
-func (Wait) command()  {}
-func (Start) command() {}
-func (Stop) command()  {}
-func (Exit) command()  {}
+func (Send) command()    {}
+func (Wait) command()    {}
+func (Start) command()   {}
+func (Prepare) command() {}
+func (Promote) command() {}
+func (Stop) command()    {}
+func (Exit) command()    {}
 
 // Holder is the state of one worker process. Its queries may run concurrently with each other, but not with Step.
 type Holder struct {
@@ -158,8 +173,13 @@ type Holder struct {
 	count  uint32 // of the type's shards
 	lease  time.Duration
 	expiry sharding.Instant
+	named  bool
 	listed map[workerapi.Grant]list
+	owned  int  // the grants in run and stop
 	leased bool // shards may run: the lease had not expired at the last step, or Keep extends it
+
+	// descriptions has those of the grants that are listed, or had not ended at the last reply.
+	descriptions map[workerapi.Grant]description
 
 	shards    map[uint32]*shard // those that are wanted or have not ended
 	active    int               // the shards that are not idle
@@ -184,12 +204,16 @@ func New(config Config) *Holder {
 	config.Home %= config.Nodes
 	if config.LeaveTimeout == 0 {
 		config.LeaveTimeout = defaultLeaveTimeout
+		if config.Prepare {
+			config.LeaveTimeout = prepareLeaveTimeout
+		}
 	}
+	config.Identity.Names, config.Identity.Prepares = true, config.Prepare
 	return &Holder{
 		config: config, scanAt: Never, quitAt: Never, exitAt: Never, farewell: max(config.Nodes, 3),
 		calls:  calls{node: config.Home, promptAt: Never, foreign: map[int]bool{}},
 		shards: map[uint32]*shard{}, failed: map[workerapi.Grant]struct{}{},
-		ended: map[workerapi.Grant]sharding.Instant{},
+		ended: map[workerapi.Grant]sharding.Instant{}, descriptions: map[workerapi.Grant]description{},
 	}
 }
 
@@ -207,6 +231,8 @@ func (h *Holder) Step(now sharding.Instant, event Event) []Command {
 		h.onFailure(e)
 	case WaitEnded:
 		h.onWaitEnded(e)
+	case Prepared:
+		h.onPrepared(e.Grant)
 	case Started:
 		h.onStarted(e.Grant)
 	case Ended:
@@ -245,6 +271,9 @@ func (h *Holder) Next() sharding.Instant {
 // Shards returns the number of the type's shards, or 0 before the first lease.
 func (h *Holder) Shards() uint32 { return h.count }
 
+// Named reports whether the type's shards have names. It is false before the first lease.
+func (h *Holder) Named() bool { return h.named }
+
 // Status returns the state and the detail of the last reply that was used.
 func (h *Holder) Status() (workerapi.State, string) { return h.state, h.detail }
 
@@ -276,6 +305,7 @@ func (h *Holder) onLeave() {
 		h.quitAt = h.now.Add(h.config.LeaveTimeout)
 		h.callSoon()
 		h.checkLease()
+		h.reconcileAll() // preparations end
 	}
 }
 
@@ -290,9 +320,9 @@ func (h *Holder) quit(err error) {
 
 func (h *Holder) checkExit() {
 	switch {
-	case h.state == workerapi.Replaced && (h.denied || len(h.listed) == 0):
+	case h.state == workerapi.Replaced && (h.denied || h.owned == 0):
 		h.quit(ErrReplaced)
-	case h.leaving() && (!h.leased || len(h.listed) == 0 || h.now >= h.quitAt):
+	case h.leaving() && (!h.leased || h.owned == 0 || h.now >= h.quitAt):
 		h.quit(nil)
 	}
 	if h.calls.seq == 0 && h.quitting() {
@@ -301,8 +331,11 @@ func (h *Holder) checkExit() {
 	if h.now < h.exitAt && (h.farewell > 0 || h.active > 0) {
 		return
 	}
-	if h.active > 0 {
-		h.err = errors.Join(h.err, ErrStillRunning)
+	for _, s := range h.shards { // unordered: any one will do
+		if s.phase != idle && !s.preparation { // a preparation that is still loading has held nothing
+			h.err = errors.Join(h.err, ErrStillRunning)
+			break
+		}
 	}
 	h.exited = true
 	h.out = append(h.out, Exit{h.err})

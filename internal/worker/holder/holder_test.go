@@ -22,18 +22,22 @@ type grant = workerapi.Grant
 
 // checker knows what the holder has been told, and what it has said.
 type checker struct {
-	h      *Holder
-	random *rand.Rand
-	now    sharding.Instant
-	sends  []Send
-	sentAt map[uint64]sharding.Instant
-	open   uint64                     // the call that may be answered, or 0
-	leases map[grant]sharding.Instant // by the last reply that counts
-	failed map[grant]bool             // reported, and listed ever since
-	active map[uint32]grant           // between Start and Ended
-	stops  map[grant]bool
-	lost   map[grant]bool // seen not to be held since its Start
-	exited bool
+	h          *Holder
+	random     *rand.Rand
+	now        sharding.Instant
+	sends      []Send
+	sentAt     map[uint64]sharding.Instant
+	open       uint64                     // the call that may be answered, or 0
+	leases     map[grant]sharding.Instant // by the last reply that counts
+	failed     map[grant]bool             // reported, and listed ever since
+	active     map[uint32]grant           // between Start and Ended
+	stops      map[grant]bool
+	names      map[uint32]string // of the last Start or Prepare
+	preparing  map[uint32]bool   // between Prepare, and Promote or Ended
+	offers     []grant           // in prepare, by the last reply that counts
+	promotions int
+	lost       map[grant]bool // seen not to be held since its Start
+	exited     bool
 }
 
 func (c *checker) event() Event {
@@ -45,6 +49,8 @@ func (c *checker) event() Event {
 		return CallFailed{Seq: c.open, Status: []int{0, 429, 503}[shard]}
 	case n < 60:
 		return WaitEnded{Seq: c.h.calls.seq, Failed: shard == 0}
+	case n < 64 && c.h.config.Prepare:
+		return Prepared{c.active[shard]}
 	case n < 70:
 		return Started{c.active[shard]}
 	case n < 85:
@@ -62,7 +68,15 @@ func (c *checker) reply() workerapi.Reply {
 	}
 	for shard := range uint64(3) {
 		g := grant{shard, 1 + c.random.Uint64N(8)/7}
-		if n := c.random.IntN(10); n < 8 {
+		if c.h.config.Prepare { // the type is then named too
+			g[1], r.Named = 1+c.random.Uint64N(3), true
+			if c.random.IntN(3) > 0 {
+				r.Names = append(r.Names, workerapi.Description{Grant: g, Name: nameOf(g)})
+			}
+		}
+		if c.h.config.Prepare && g[1] == 1 {
+			r.Prepare = append(r.Prepare, g)
+		} else if n := c.random.IntN(10); n < 8 {
 			r.Run = append(r.Run, g)
 		} else if n == 8 {
 			r.Stop = append(r.Stop, g)
@@ -70,6 +84,9 @@ func (c *checker) reply() workerapi.Reply {
 	}
 	return r
 }
+
+// nameOf gives a number to another name at epoch 3.
+func nameOf(g grant) string { return fmt.Sprint(g[0], "-", g[1]/3) }
 
 // observe notes what an event allows.
 func (c *checker) observe(event Event) {
@@ -83,17 +100,19 @@ func (c *checker) observe(event Event) {
 			return
 		}
 		clear(c.leases)
+		c.offers = e.Reply.Prepare
 		for _, g := range slices.Concat(e.Reply.Run, e.Reply.Stop) {
 			c.leases[g] = c.sentAt[e.Seq].Add(2 * time.Second)
 		}
 		for g := range c.failed {
-			c.failed[g] = c.failed[g] && c.leases[g] != 0
+			c.failed[g] = c.failed[g] && (c.leases[g] != 0 || slices.Contains(c.offers, g))
 		}
 	case CallFailed:
 		c.open = 0
 	case Ended:
 		if e.Grant != (grant{}) {
 			delete(c.active, e.Grant.Shard())
+			delete(c.preparing, e.Grant.Shard())
 		}
 	}
 }
@@ -132,8 +151,28 @@ func (c *checker) checkCommand(command Command) error {
 				return errors.New("held after its acknowledgement")
 			}
 		}
+		for id := range c.preparing {
+			if x.Call.State != "" && !c.stops[c.active[id]] {
+				return errors.New("prepares while it leaves")
+			}
+		}
 		return x.Call.Validate()
+	case Prepare:
+		c.preparing[x.Grant.Shard()] = true
+		return c.checkCommand(Start(x))
+	case Promote:
+		id := x.Grant.Shard()
+		if !c.preparing[id] || c.stops[c.active[id]] || c.names[id] != nameOf(x.Grant) {
+			return errors.New("promoted without a preparation of that name")
+		}
+		delete(c.preparing, id)
+		c.active[id], c.stops[x.Grant], c.lost[x.Grant] = x.Grant, false, false
+		c.promotions++
 	case Start:
+		c.names[x.Grant.Shard()] = x.Name
+		if c.h.Named() && x.Name != nameOf(x.Grant) {
+			return errors.New("started under another name")
+		}
 		if _, isActive := c.active[x.Grant.Shard()]; isActive || c.failed[x.Grant] {
 			return errors.New("started while it is active or failed")
 		}
@@ -163,20 +202,29 @@ func (c *checker) checkHolds() error {
 }
 
 func explore(mutations Mutations) error {
-	for seed := range uint64(200) {
+	promotions := 0
+	for seed := range uint64(400) {
 		c := &checker{
 			h: New(Config{
 				Identity: workerapi.Call{Name: "w1", ID: "0123456789abcdef"}, Nodes: 3, Mutations: mutations,
+				Prepare: seed >= 200,
 			}),
 			random: rand.New(rand.NewPCG(seed, 0)), sentAt: map[uint64]sharding.Instant{},
 			leases: map[grant]sharding.Instant{}, failed: map[grant]bool{}, active: map[uint32]grant{},
-			stops: map[grant]bool{}, lost: map[grant]bool{},
+			stops: map[grant]bool{}, lost: map[grant]bool{}, names: map[uint32]string{}, preparing: map[uint32]bool{},
 		}
 		for k := 0; k < 1000 && !c.exited; k++ {
 			if err := c.step(); err != nil {
 				return fmt.Errorf("seed %d, step %d: %w", seed, k, err)
 			}
 		}
+		promotions += c.promotions
+		if len(c.h.descriptions) > 6 {
+			return fmt.Errorf("seed %d: it keeps old descriptions: %v", seed, c.h.descriptions)
+		}
+	}
+	if promotions == 0 {
+		return errors.New("no preparation was promoted")
 	}
 	return nil
 }
@@ -230,12 +278,14 @@ func TestOnlyAWorkerThatHasCalledSaysThatItIsGone(t *testing.T) {
 func FuzzReply(f *testing.F) {
 	f.Add(`{"state":"up","revision":8,"shards":4,"lease_ms":10000,"run":[[3,12],[3,13]],"stop":[[3,12],[1,4]]}`)
 	f.Add(`{"state":"replaced","shards":1,"lease_ms":9223372036854775807,"run":[[4294967296,1]]}`)
+	f.Add(`{"state":"up","shards":9,"lease_ms":10000,"named":true,"run":[[3,12]],"prepare":[[3,12],[1,4],[1,5]],` +
+		`"names":[[3,12,"a",{}],[1,4,"b",null],[1,5,"b",1],[9999999999,0,"c",2]]}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		var reply workerapi.Reply
 		if json.Unmarshal([]byte(text), &reply) != nil {
 			return
 		}
-		h := New(Config{Identity: workerapi.Call{Name: "w1", ID: "0123456789abcdef"}})
+		h := New(Config{Identity: workerapi.Call{Name: "w1", ID: "0123456789abcdef"}, Prepare: true})
 		var now sharding.Instant
 		for k := 0; k < 5 && now != Never; k++ {
 			for _, command := range h.Step(now, Tick{}) {

@@ -24,13 +24,16 @@ const (
 	unlisted list = iota
 	inRun
 	inStop
+	inPrepare
 )
 
 type phase uint8
 
 const (
 	idle       phase = iota
-	starting         // between Start and Started
+	preparing        // between Prepare and Prepared
+	prepared         // between Prepared and Promote
+	starting         // between Start or Promote, and Started
 	running          // between Started and Stop
 	lingering        // running, although its stop has been acknowledged
 	stopping         // between Stop and Ended
@@ -39,11 +42,13 @@ const (
 
 // shard is what a worker knows about one shard. Only one epoch of it runs at a time.
 type shard struct {
-	wanted workerapi.Grant // as the run list has it, or zero
+	wanted workerapi.Grant // as run or else prepare has it, or zero
 	phase  phase
 
-	// These describe the last Start, unless the shard is idle.
+	// These describe the last Start or Prepare, unless the shard is idle.
 	grant        workerapi.Grant
+	description  description
+	preparation  bool             // it has not been promoted, so grant is the present owner's
 	count        uint32           // of the type's shards
 	since        sharding.Instant // of the Start
 	until        sharding.Instant // the end of lingering or restarting
@@ -52,8 +57,10 @@ type shard struct {
 	acknowledged bool             // it has lingered, so calls leave it out
 }
 
-// Held reports whether the worker may work on a grant at an instant. That is so from its [Start] until it has [Ended],
-// also while it stops, unless the lease has expired or a reply has left it out.
+func (s *shard) start() Start { return Start{s.grant, s.count, s.description.name, s.description.data} }
+
+// Held reports whether the worker may work on a grant at an instant. That is so from its [Start] or [Promote] until it
+// has [Ended], also while it stops, unless the lease has expired or a reply has left it out.
 func (h *Holder) Held(g workerapi.Grant, now sharding.Instant) bool {
 	s := h.shards[g.Shard()]
 	switch {
@@ -61,7 +68,7 @@ func (h *Holder) Held(g workerapi.Grant, now sharding.Instant) bool {
 		return false
 	case h.config.Mutations.HeldAfterAck && now < h.ended[g]:
 		return true
-	case s == nil || s.grant != g || s.phase == idle || s.phase == restarting || s.lost:
+	case s == nil || s.grant != g || s.phase == idle || s.phase == restarting || s.lost || s.preparation:
 		return false
 	case s.acknowledged:
 		return now < s.until
@@ -117,17 +124,15 @@ func (h *Holder) Serving(id uint32, now sharding.Instant) bool {
 // follow replaces the lists with those of a reply.
 func (h *Holder) follow(r *workerapi.Reply) {
 	before := h.listed
-	h.listed = make(map[workerapi.Grant]list, len(r.Run)+len(r.Stop))
+	h.listed = make(map[workerapi.Grant]list, len(r.Run)+len(r.Stop)+len(r.Prepare))
+	h.owned = len(r.Run) + len(r.Stop)
 	for _, s := range h.shards { // unordered: each on its own
 		s.wanted = workerapi.Grant{}
 	}
-	for _, g := range r.Run {
-		h.listed[g] = inRun
-		if h.shards[g.Shard()] == nil {
-			h.shards[g.Shard()] = &shard{}
-		}
-		h.shards[g.Shard()].wanted = g
+	if h.config.Prepare {
+		h.want(r.Prepare, inPrepare)
 	}
+	h.want(r.Run, inRun)
 	for _, g := range r.Stop {
 		h.listed[g] = inStop
 		s := h.shards[g.Shard()]
@@ -140,7 +145,28 @@ func (h *Holder) follow(r *workerapi.Reply) {
 			delete(h.failed, g)
 		}
 	}
+	h.describe(r.Names)
 	h.reconcileAll()
+}
+
+func (h *Holder) want(grants []workerapi.Grant, in list) {
+	for _, g := range grants {
+		h.listed[g] = in
+		if h.shards[g.Shard()] == nil {
+			h.shards[g.Shard()] = &shard{}
+		}
+		h.shards[g.Shard()].wanted = g
+	}
+}
+
+// startable returns the list of a wanted grant, or unlisted if the grant may neither start nor be reported as waiting.
+func (h *Holder) startable(g workerapi.Grant) list {
+	_, hasFailed := h.failed[g]
+	in := h.listed[g]
+	if hasFailed || !h.isDescribed(g) || in == inStop || in == inPrepare && !h.mayPrepare() {
+		return unlisted
+	}
+	return in
 }
 
 func (h *Holder) reconcileAll() {
@@ -153,21 +179,33 @@ func (h *Holder) reconcileAll() {
 // reconcile brings a shard in line with the lists, the lease and its timer.
 func (h *Holder) reconcile(id uint32) {
 	s := h.shards[id]
-	if s.phase != idle {
+	switch {
+	case s.phase == preparing || s.phase == prepared:
+		h.reconcilePreparation(s)
+	case s.phase != idle:
 		h.reconcileStarted(s)
 	}
-	_, hasFailed := h.failed[s.wanted]
-	mayStart := h.listed[s.wanted] == inRun && !hasFailed && h.leased && !h.quitting()
+	in := h.startable(s.wanted)
+	mayStart := in != unlisted && h.leased && !h.quitting()
 	switch {
 	case s.phase == idle && mayStart && h.active+len(h.failed) < workerapi.MaxGrants:
-		*s = shard{wanted: s.wanted, phase: starting, grant: s.wanted, count: h.count, since: h.now}
+		*s = shard{wanted: s.wanted, grant: s.wanted, description: h.descriptions[s.wanted], count: h.count}
 		h.active++
-		h.out = append(h.out, Start{s.grant, s.count})
-	case s.phase == idle && h.listed[s.wanted] != inRun:
+		if in == inPrepare {
+			s.phase, s.preparation = preparing, true
+			h.out = append(h.out, Prepare(s.start()))
+		} else {
+			s.phase, s.since = starting, h.now
+			h.out = append(h.out, s.start())
+		}
+	case s.phase == idle && s.wanted == workerapi.Grant{}:
 		delete(h.shards, id)
 	case s.phase == restarting && h.now >= s.until:
-		s.phase, s.since = running, h.now // the leader never hears of the restart
-		h.out = append(h.out, Start{s.grant, s.count})
+		s.phase, s.since = running, h.now // the leader never hears of the restart, unless it has to load again
+		if h.config.Prepare {
+			s.phase = starting
+		}
+		h.out = append(h.out, s.start())
 	case s.phase == restarting || s.phase == lingering:
 		h.scanAt = min(h.scanAt, max(s.until, h.now.Add(scanInterval)))
 	}
@@ -198,12 +236,12 @@ func (h *Holder) reconcileStarted(s *shard) {
 
 func (h *Holder) stop(s *shard) {
 	s.phase = stopping
-	h.out = append(h.out, Stop{s.grant, s.lost})
+	h.out = append(h.out, Stop{s.grant, s.lost && !s.preparation})
 }
 
 // release makes a shard idle. It is no longer held, and only calls after this one can leave it out (rule 6).
 func (h *Holder) release(s *shard) {
-	if h.config.Mutations.HeldAfterAck && !s.lost {
+	if h.config.Mutations.HeldAfterAck && !s.lost && !s.preparation {
 		h.ended[s.grant] = h.expiry
 	}
 	s.phase = idle
@@ -233,14 +271,19 @@ func (h *Holder) onEnded(g workerapi.Grant, err error) {
 			return isStop && stop.Grant == g
 		})
 		h.release(s)
-	case err != nil:
-		h.failed[g], h.failure = struct{}{}, clip(err.Error())
+	case s.preparation && h.listed[g] != inPrepare: // its grant has come, and starts by itself
+		h.release(s)
+	case err != nil || s.preparation:
+		h.failed[g], h.failure = struct{}{}, clip(cmp.Or(err, errNotTaken).Error())
 		h.release(s)
 	default:
 		if h.now.Sub(s.since) > maxRestart {
 			s.backoff = 0
 		}
 		s.backoff = min(max(2*s.backoff, minRestart), maxRestart)
+		if h.config.Prepare && s.phase == running {
+			h.callSoon() // it is busy until it is ready again
+		}
 		s.phase, s.until = restarting, h.now.Add(s.backoff)
 	}
 	h.reconcile(g.Shard())
@@ -260,16 +303,27 @@ func (h *Holder) report() workerapi.Call {
 		switch {
 		case s.phase == idle:
 			continue
-		case s.acknowledged:
-		case s.phase == running || s.phase == restarting:
+		case s.phase == preparing && h.listed[s.grant] == inPrepare:
+			call.Preparing = append(call.Preparing, s.grant)
+			continue
+		case s.phase == prepared && h.listed[s.grant] == inPrepare:
+			call.Prepared = append(call.Prepared, s.grant)
+			continue
+		case s.acknowledged || s.preparation:
+		case s.phase == running || s.phase == restarting && !h.config.Prepare:
 			call.Running = append(call.Running, s.grant)
 		default:
 			call.Busy = append(call.Busy, s.grant)
 		}
-		_, hasFailed := h.failed[s.wanted]
-		if h.listed[s.wanted] == inRun && (s.wanted != s.grant || s.acknowledged) && !hasFailed && spare > 0 {
-			call.Busy = append(call.Busy, s.wanted) // it starts once the old one has ended
-			spare--
+		if s.wanted == s.grant && !s.acknowledged && !s.preparation || spare <= 0 {
+			continue
+		}
+		switch h.startable(s.wanted) { // it starts once the old one has ended
+		case inRun:
+			call.Busy, spare = append(call.Busy, s.wanted), spare-1
+		case inPrepare:
+			call.Preparing, spare = append(call.Preparing, s.wanted), spare-1
+		default:
 		}
 	}
 	switch {
