@@ -259,8 +259,9 @@ func listShards(w io.Writer, v spec.ShardsView) error {
 	return command.Table(w, func(row func(...string)) {
 		if v.Workers {
 			row("SHARD", "WORKER", "STATE", "EPOCH")
+			slices.SortStableFunc(v.Shards, func(a, b spec.ShardView) int { return cmp.Compare(a.Name, b.Name) })
 			for _, s := range v.Shards {
-				row(fmt.Sprint(s.Shard), string(s.Node), s.State, fmt.Sprint(s.Epoch))
+				row(cmp.Or(s.Name, fmt.Sprint(s.Shard)), string(s.Node), s.State, fmt.Sprint(s.Epoch))
 			}
 			return
 		}
@@ -301,7 +302,13 @@ func drawShards(w io.Writer, v spec.ShardsView, unsplit int, goal *spec.GoalView
 	if unsplit > 0 {
 		parts = append(parts, fmt.Sprintf("%d still served by their parents", unsplit))
 	}
-	if away := int(v.NumShards) - len(v.Shards) - unsplit; away > 0 {
+	if v.Paused > 0 {
+		parts = append(parts, fmt.Sprintf("%d paused", v.Paused))
+	}
+	if v.NumShards == 0 {
+		parts = append(parts, "drover shard put adds one")
+	}
+	if away := int(v.NumShards) - len(v.Shards) - unsplit - v.Paused; away > 0 {
 		parts = append(parts, fmt.Sprintf("%d without an owner", away))
 	}
 	fmt.Fprintf(w, "%s: %s: %s; revision %s\n", client.Printable(string(v.Type)),

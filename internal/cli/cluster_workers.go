@@ -31,9 +31,10 @@ func newWorkersCommand() *cobra.Command {
 		Short: "List the workers of worker types",
 		Long: `List the workers of one worker type, or of all, as the leader sees them.
 
-SHARDS includes those that are STARTING or STOPPING. An overdue worker has missed a renewal of its
-lease. A forbidden one does not match the type's rule require. METRICS are sums over a worker's
-shards. NOTE says why a worker is unhealthy, or what is wrong with its metrics.
+SHARDS includes those that are STARTING or STOPPING, but not those that it is PREPARING to take over.
+An overdue worker has missed a renewal of its lease. A forbidden one does not match the type's rule
+require. METRICS are sums over a worker's shards.
+NOTE says why a worker is unhealthy, or what is wrong with its metrics.
 
 --problems lists the workers that are overdue or have a NOTE, and those that are draining or
 forbidden but have shards that are not stopping.`,
@@ -79,13 +80,13 @@ func printWorkers(out io.Writer, v spec.WorkersView) (err error) {
 		}
 		fmt.Fprintln(out)
 		err = errors.Join(err, command.Table(out, func(row func(...string)) {
-			row("NAME", "STATE", "SHARDS", "STARTING", "STOPPING", "LAST CALL", "ADDRESS", "ZONE", "TAGS", "METRICS",
-				"NOTE")
+			row("NAME", "STATE", "SHARDS", "STARTING", "STOPPING", "PREPARING", "LAST CALL", "ADDRESS", "ZONE", "TAGS",
+				"METRICS", "NOTE")
 			for _, w := range t.Workers {
 				ago := (time.Duration(w.LastCallMS) * time.Millisecond).Round(100 * time.Millisecond)
 				row(string(w.Name), top.WorkerState(w), strconv.Itoa(w.Shards), strconv.Itoa(w.Starting),
-					strconv.Itoa(w.Stopping), ago.String(), command.OrDash(w.Address), command.OrDash(w.Zone),
-					command.OrDash(formatTags(w.Tags)), top.WorkerMetrics(w), top.WorkerNote(w))
+					strconv.Itoa(w.Stopping), strconv.Itoa(w.Preparing), ago.String(), command.OrDash(w.Address),
+					command.OrDash(w.Zone), command.OrDash(formatTags(w.Tags)), top.WorkerMetrics(w), top.WorkerNote(w))
 			}
 		}))
 	}

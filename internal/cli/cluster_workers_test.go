@@ -23,7 +23,7 @@ func TestWorkersScript(t *testing.T) {
 		t.Skip("starts a node")
 	}
 	testscript.Run(t, testscript.Params{
-		Files:               []string{"testdata/workers.txtar"},
+		Files:               []string{"testdata/workers.txtar", "testdata/names.txtar"},
 		RequireExplicitExec: true,
 		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"workers": startWorkers},
 		Setup: func(env *testscript.Env) error {

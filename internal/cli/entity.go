@@ -85,6 +85,10 @@ func message(cmd *cobra.Command, c *client.Client, args []string) (typ, id strin
 
 // readMessage takes a message, which has to be JSON, from the command line; "-" is standard input.
 func readMessage(cmd *cobra.Command, text string) ([]byte, error) {
+	return readJSONArg(cmd, "message", text)
+}
+
+func readJSONArg(cmd *cobra.Command, noun, text string) ([]byte, error) {
 	body := []byte(text)
 	if text == "-" {
 		var err error
@@ -92,8 +96,8 @@ func readMessage(cmd *cobra.Command, text string) ([]byte, error) {
 			return nil, err
 		}
 		if len(body) > maxMessage {
-			return nil, command.UsageError(fmt.Errorf("the message has more than %d bytes: no node accepts that much",
-				maxMessage), "send it in parts")
+			return nil, command.UsageError(fmt.Errorf("the %s has more than %d bytes: no node accepts that much",
+				noun, maxMessage), "send it in parts")
 		}
 	}
 	body, err := savedtext.UTF8(body)
@@ -101,13 +105,13 @@ func readMessage(cmd *cobra.Command, text string) ([]byte, error) {
 		err = savedtext.OddJSON(body)
 	}
 	if err != nil {
-		return nil, command.UsageError(fmt.Errorf("the message is not valid JSON: %w", err), "")
+		return nil, command.UsageError(fmt.Errorf("the %s is not valid JSON: %w", noun, err), "")
 	}
 	var v json.RawMessage
 	if err := json.Unmarshal(body, &v); err != nil {
-		return nil, command.UsageError(fmt.Errorf("the message is not valid JSON: %w", err),
+		return nil, command.UsageError(fmt.Errorf("the %s is not valid JSON: %w", noun, err),
 			httpapi.JSONHint(err,
-				`use double quotes for keys and strings, and single quotes around the message: '{"name":"value"}'`))
+				`use double quotes for keys and strings, and single quotes around the `+noun+`: '{"name":"value"}'`))
 	}
 	return body, nil
 }

@@ -152,7 +152,7 @@ func withClock(t *testing.T, n httpapi.Node, test func(*testing.T, *client.Clien
 func TestMoveShowsItsProgress(t *testing.T) {
 	withClock(t, &copying{steps: 4, purpose: spec.PurposeMove}, func(t *testing.T, c *client.Client) {
 		var shown bytes.Buffer
-		_, err := waitMoved(t.Context(), c, command.NewProgress(&shown), "counter", 1)
+		_, err := waitMoved(t.Context(), c, command.NewProgress(&shown), shardRef{typ: "counter", number: 1})
 		require.NoError(t, err)
 		assert.Contains(t, shown.String(),
 			"████░░░░░░░░░░░░ copying, "+

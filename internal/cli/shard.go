@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
@@ -15,7 +16,7 @@ import (
 )
 
 func newShardCommand() *cobra.Command {
-	return command.NewGroup("shard", "Inspect a shard or place it manually",
+	return command.NewGroup("shard", "Inspect or place a shard, or edit the shards of a named type",
 		newShardExplainCommand(),
 		newShardEntitiesCommand(),
 		newShardMoveCommand(),
@@ -23,6 +24,12 @@ func newShardCommand() *cobra.Command {
 		newShardPinCommand(),
 		newShardUnpinCommand(),
 		newShardRecoverCommand(),
+		newShardListCommand(),
+		newShardPutCommand(),
+		newShardDeleteCommand(),
+		newShardPauseCommand(),
+		newShardResumeCommand(),
+		newShardSyncCommand(),
 	)
 }
 
@@ -52,29 +59,30 @@ func acceptEntity(cmd *cobra.Command, rest ...string) {
 }
 
 // shardArg returns the shard that the arguments TYPE SHARD or --entity name, and the arguments behind it.
-func shardArg(cmd *cobra.Command, c *client.Client, args []string) (shard sharding.ShardID, rest []string, err error) {
+func shardArg(cmd *cobra.Command, c *client.Client, args []string) (shard shardRef, rest []string, err error) {
 	if !cmd.Flags().Changed(entityFlag) {
-		shard, err = shardNumber(args[1])
+		shard, err = parseShard(cmd.Context(), c, args[0], args[1])
 		return shard, args[2:], err
 	}
 	id, _ := cmd.Flags().GetString(entityFlag)
 	if id, err = entityID(cmd, c, args[0], id); err != nil {
-		return 0, nil, err
+		return shard, nil, err
 	}
 	if err := sharding.CheckEntityID(id); err != nil {
-		return 0, nil, command.UsageError(fmt.Errorf("--entity: %w", err), "drover entity list shows the IDs")
+		return shard, nil, command.UsageError(fmt.Errorf("--entity: %w", err), "drover entity list shows the IDs")
 	}
 	request := spec.LocateRequest{Type: sharding.TypeName(args[0]), Entity: id}
 	v, err := client.Call(cmd.Context(), c, spec.Locate, request)
-	return v.Shard, args[1:], err
+	return shardRef{typ: request.Type, number: v.Shard}, args[1:], err
 }
 
 func newShardExplainCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "explain TYPE SHARD",
-		Short:   "Explain why a shard is on its current node",
-		Example: "  drover shard explain counter 42\n  drover shard explain order --entity ada:17",
-		Args:    command.Wants("TYPE", "SHARD"),
+		Use:   "explain TYPE SHARD",
+		Short: "Explain why a shard is on its current node",
+		Example: "  drover shard explain counter 42\n  drover shard explain order --entity ada:17\n" +
+			"  drover shard explain camera gate-3",
+		Args: command.Wants("TYPE", "SHARD"),
 	}
 	acceptEntity(cmd)
 	command.CompleteArgs(cmd, -1, command.CompleteTypes, command.CompleteShards)
@@ -84,9 +92,7 @@ func newShardExplainCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		v, err := client.Call(cmd.Context(), c, spec.Explain, spec.ShardRequest{
-			Type: sharding.TypeName(args[0]), Shard: shard,
-		})
+		v, err := shard.explain(cmd.Context(), c)
 		if err != nil {
 			return err
 		}
@@ -114,6 +120,8 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseColocate:   "it follows its leading shard",
 	protocol.CauseOperator:   "an operator moved or pinned it",
 	protocol.CauseFailed:     "it failed on its worker",
+	protocol.CauseEdited:     "an operator changed its name's data, rule or pause",
+	protocol.CauseRoom:       "a shard that fewer workers may run needed its place",
 	protocol.CauseAborted:    "its migration was aborted",
 }
 
@@ -133,6 +141,7 @@ func describeCause(v spec.ExplainView) (cause, source, reason string) {
 }
 
 func printExplanation(w io.Writer, v spec.ExplainView) error {
+	v.State = cmp.Or(v.Status, v.State)
 	where := "on " + string(v.Node) + ", " + v.State
 	switch {
 	case v.Node == "":
@@ -147,7 +156,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 		where = "waiting for node " + string(v.Node) + ", which has its state: start it again; " +
 			"if it runs, its log says why"
 	}
-	fmt.Fprintln(w, client.Printable(fmt.Sprintf("%s %d: %s, epoch %d", v.Type, v.Shard, where, v.Epoch)))
+	fmt.Fprintln(w, client.Printable(fmt.Sprintf("%s: %s, epoch %d", refOf(v), where, v.Epoch)))
 	return command.Table(w, func(row func(...string)) {
 		decided, pass := command.ShortDigest(v.Digest), ""
 		switch {
@@ -171,7 +180,7 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 			least = command.Counted(v.MinReplicas, "replica")
 		}
 		for _, line := range [][2]string{
-			{"standby", joinNodes(v.Standbys)}, {"minimum", least},
+			{"require", v.Require}, {"standby", joinNodes(v.Standbys)}, {"minimum", least},
 			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"source", source}, {"reason", reason},
 			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
 			{"last plan", v.LastRebalance}, {"deferred", v.Deferred}, {"blocked", v.Blocked},
@@ -192,11 +201,8 @@ func newShardPinCommand() *cobra.Command {
 		Args:    command.Wants("TYPE", "SHARD", "NODE"),
 	}
 	acceptEntity(cmd, "NODE")
-	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
-		node string) (string, error) {
-		r := spec.PlaceRequest{Type: sharding.TypeName(typ), Shard: shard, Node: sharding.NodeID(node)}
-		return fmt.Sprintf("%s %d is pinned to %s", typ, shard, node),
-			client.Do(cmd.Context(), c, spec.PinShard, r)
+	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, shard shardRef, node string) (string, error) {
+		return fmt.Sprintf("%s is pinned to %s", shard, node), shard.pin(cmd.Context(), c, sharding.NodeID(node))
 	})
 }
 
@@ -207,11 +213,8 @@ func newShardUnpinCommand() *cobra.Command {
 		Args:  command.Wants("TYPE", "SHARD"),
 	}
 	acceptEntity(cmd)
-	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
-		_ string) (string, error) {
-		r := spec.PlaceRequest{Type: sharding.TypeName(typ), Shard: shard}
-		return fmt.Sprintf("%s %d is no longer pinned", typ, shard),
-			client.Do(cmd.Context(), c, spec.PinShard, r)
+	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, shard shardRef, _ string) (string, error) {
+		return fmt.Sprintf("%s is no longer pinned", shard), shard.pin(cmd.Context(), c, "")
 	})
 }
 
@@ -233,16 +236,13 @@ that later starts with it is rejected, and its data is not used.`,
 		Args:    command.Wants("TYPE", "SHARD"),
 	}
 	accept := cmd.Flags().Bool("accept-data-loss", false, "confirm that the volume is permanently lost")
-	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
-		_ string) (string, error) {
-		v, err := client.Call(cmd.Context(), c, spec.Explain, spec.ShardRequest{
-			Type: sharding.TypeName(typ), Shard: shard,
-		})
+	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, shard shardRef, _ string) (string, error) {
+		v, err := shard.explain(cmd.Context(), c)
 		if err != nil {
 			return "", err
 		}
 		if v.State != protocol.Waiting.String() {
-			return "", command.UsageError(fmt.Errorf("%s %d is %s: it needs no recovery", typ, shard, v.State),
+			return "", command.UsageError(fmt.Errorf("%s is %s: it needs no recovery", shard, v.State),
 				"drover cluster shards --list shows which shards wait")
 		}
 		if !*accept {
@@ -253,14 +253,15 @@ that later starts with it is rejected, and its data is not used.`,
 		return fmt.Sprintf("the missing state of node %s is declared lost: its shards continue "+
 				"without it", v.Node),
 			client.Do(cmd.Context(), c, spec.RecoverShard, spec.RecoverRequest{
-				Type: sharding.TypeName(typ), Shard: shard, AcceptDataLoss: true,
+				Type: shard.typ, Shard: shard.number, AcceptDataLoss: true,
 			})
 	})
 }
 
 // placingCommand makes a command of TYPE, SHARD and perhaps NODE.
-func placingCommand(cmd *cobra.Command, place func(cmd *cobra.Command, c *client.Client, typ string,
-	shard sharding.ShardID, node string) (string, error)) *cobra.Command {
+func placingCommand(
+	cmd *cobra.Command, place func(cmd *cobra.Command, c *client.Client, shard shardRef, node string) (string, error),
+) *cobra.Command {
 	command.CompleteArgs(cmd, -1, command.CompleteTypes, command.CompleteShards, command.CompleteNodes)
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
@@ -274,7 +275,7 @@ func placingCommand(cmd *cobra.Command, place func(cmd *cobra.Command, c *client
 				return command.UsageError(fmt.Errorf("NODE is empty"), "drover cluster members lists the nodes")
 			}
 		}
-		text, err := place(cmd, c, args[0], shard, node)
+		text, err := place(cmd, c, shard, node)
 		if err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ to other commands with --escaped. For stored entities, use drover entity list.`,
 		if err != nil {
 			return err
 		}
-		request := spec.ShardRequest{Type: sharding.TypeName(args[0]), Shard: shard}
+		request := spec.ShardRequest{Type: sharding.TypeName(args[0]), Shard: shard.number}
 		v, err := client.Call(cmd.Context(), c, spec.ShardEntities, request)
 		if err != nil {
 			return err

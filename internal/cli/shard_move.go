@@ -29,20 +29,17 @@ finished.`,
 	}
 	acceptEntity(cmd, "NODE")
 	wait := cmd.Flags().Bool("wait", false, "wait for the move to finish, and show progress on a terminal")
-	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
-		node string) (string, error) {
-		there, err := client.Call(cmd.Context(), c, spec.MoveShard, spec.PlaceRequest{
-			Type: sharding.TypeName(typ), Shard: shard, Node: sharding.NodeID(node),
-		})
+	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, shard shardRef, node string) (string, error) {
+		there, err := shard.move(cmd.Context(), c, sharding.NodeID(node))
 		switch {
 		case err != nil:
 			return "", err
 		case there != nil:
-			return fmt.Sprintf("%s %d is already on %s", typ, shard, node), nil
+			return fmt.Sprintf("%s is already on %s", shard, node), nil
 		case !*wait:
-			return fmt.Sprintf("%s %d moves to %s", typ, shard, node), nil
+			return fmt.Sprintf("%s moves to %s", shard, node), nil
 		}
-		v, err := waitMoved(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr()), typ, shard)
+		v, err := waitMoved(cmd.Context(), c, command.ProgressOf(cmd.ErrOrStderr()), shard)
 		if err != nil {
 			return "", command.WithHint(err,
 				"the move continues without this command: drover cluster migrations shows it")
@@ -50,23 +47,23 @@ finished.`,
 		if string(v.Node) != node || v.State != protocol.Homed.String() {
 			return "", notMoved(v, node)
 		}
-		return fmt.Sprintf("%s %d is on %s", typ, shard, node), nil
+		return fmt.Sprintf("%s is on %s", shard, node), nil
 	})
 }
 
 // waitMoved tells where a shard is once it moves no more.
-func waitMoved(ctx context.Context, c *client.Client, show *command.Progress, typ string, shard sharding.ShardID) (
+func waitMoved(ctx context.Context, c *client.Client, show *command.Progress, shard shardRef) (
 	spec.ExplainView, error,
 ) {
 	defer show.End()
 	for {
-		v, err := client.Call(ctx, c, spec.Explain, spec.ShardRequest{Type: sharding.TypeName(typ), Shard: shard})
+		v, err := shard.explain(ctx, c)
 		if err != nil || v.State != protocol.Moving.String() {
 			return v, err
 		}
 		all, _ := client.Get(ctx, c, spec.Migrations) // only the bar needs them
 		for _, m := range all.Migrations {
-			if m.Type == v.Type && m.Shard == shard && m.Purpose == spec.PurposeMove {
+			if m.Type == v.Type && m.Shard == shard.number && m.Purpose == spec.PurposeMove {
 				t := transferOf(m)
 				show.Draw(t.line(t.bytes, t.total, m.Phase))
 			}
@@ -86,8 +83,11 @@ func notMoved(v spec.ExplainView, to string) error {
 		where = "waits for " + string(v.Node)
 	}
 	why := cmp.Or(v.Reason, causeTexts[v.Cause], "the cause is "+string(v.Cause))
-	return command.WithHint(fmt.Errorf("%s %d has not moved to %s, and %s: %s", v.Type, v.Shard, to, where, why),
-		fmt.Sprintf("drover shard explain %s %d says more", v.Type, v.Shard))
+	hint := "drover shard explain says more"
+	if v.Name == "" {
+		hint = fmt.Sprintf("drover shard explain %s says more", refOf(v))
+	}
+	return command.WithHint(fmt.Errorf("%s has not moved to %s, and %s: %s", refOf(v), to, where, why), hint)
 }
 
 func newShardAbortCommand() *cobra.Command {
@@ -100,21 +100,16 @@ it again.`,
 		Example: "  drover shard abort counter 42",
 		Args:    command.Wants("TYPE", "SHARD"),
 	}
-	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, typ string, shard sharding.ShardID,
-		_ string) (string, error) {
-		v, err := client.Call(cmd.Context(), c, spec.Explain, spec.ShardRequest{
-			Type: sharding.TypeName(typ), Shard: shard,
-		})
+	return placingCommand(cmd, func(cmd *cobra.Command, c *client.Client, shard shardRef, _ string) (string, error) {
+		v, err := shard.explain(cmd.Context(), c)
 		if err != nil {
 			return "", err
 		}
 		if v.State != protocol.Moving.String() {
-			return "", command.WithHint(fmt.Errorf("%s %d is %s: it has no move to abort", typ, shard, v.State),
+			return "", command.WithHint(fmt.Errorf("%s is %s: it has no move to abort", shard, v.State),
 				"drover cluster migrations shows which shards move")
 		}
-		_, err = client.Call(cmd.Context(), c, spec.MoveShard, spec.PlaceRequest{
-			Type: sharding.TypeName(typ), Shard: shard, Node: v.Node,
-		})
-		return client.Printable(fmt.Sprintf("%s %d stays on %s", typ, shard, v.Node)), err
+		_, err = shard.move(cmd.Context(), c, v.Node)
+		return client.Printable(fmt.Sprintf("%s stays on %s", shard, v.Node)), err
 	})
 }

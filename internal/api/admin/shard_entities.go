@@ -101,7 +101,7 @@ func (a *shardAPI) statsOf(
 
 // confirmOwner fails unless the leader has the same owner and epoch. A shard that loses its owner keeps its epoch.
 func (a *shardAPI) confirmOwner(ctx context.Context, t sharding.TypeName, home protocol.ShardRecord) error {
-	current, err := a.askLeader(ctx, t, home.Shard)
+	current, err := a.askLeader(ctx, shardQuery{Type: t, Shard: home.Shard})
 	if err != nil {
 		return fmt.Errorf("the owner of shard %d of %s cannot be confirmed: %s", home.Shard, t, problem.Detail(err))
 	}

@@ -122,20 +122,27 @@ func DescribeWorkers(raft *control.Server, name sharding.TypeName) (v spec.Worke
 		if t == nil || !leads {
 			return
 		}
-		err, v.Shards, v.Unowned, v.Count = nil, int(t.NumShards()), int(t.NumShards()), len(all)
+		err, v.Shards, v.Count = nil, t.NumWanted(), len(all)
+		if t.Named() {
+			v.Paused = countNames(t) - v.Shards
+		}
+		for i := range t.NumShards() {
+			if t.Owner(i) == 0 && t.Wanted(i) {
+				v.Unowned++
+			}
+		}
 		for _, w := range all {
 			v.Workers = append(v.Workers, spec.WorkerView{
 				Name: w.Member.Node, Incarnation: w.Member.Incarnation, State: string(w.State), Unhealthy: w.Unhealthy,
 				Overdue: w.Overdue, Forbidden: w.Forbidden, Warning: w.Warning,
 				Address: w.Info.HTTP, Zone: w.Info.Zone, Tags: w.Info.Tags, Capacity: cmp.Or(w.Info.Capacity, 100),
-				Shards: w.Shards, Starting: w.Starting, Stopping: w.Stopping, Metrics: w.Metrics,
-				LastCallMS: w.LastCallMS, LeaseMS: w.LeaseMS,
+				Shards: w.Shards, Starting: w.Starting, Stopping: w.Stopping, Preparing: w.Preparing,
+				Metrics: w.Metrics, LastCallMS: w.LastCallMS, LeaseMS: w.LeaseMS,
 			})
 		}
 	})
 	for _, w := range v.Workers {
 		v.States[w.State]++
-		v.Unowned -= w.Shards
 		if w.Unhealthy != "" {
 			v.Unhealthy++
 		}

@@ -7,8 +7,10 @@ package events
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -50,6 +52,7 @@ const (
 	WorkersUnhealthy Kind = "workers_unhealthy"
 	WorkersHealthy   Kind = "workers_healthy"
 	ShardsFailed     Kind = "shards_failed"
+	NamesEdited      Kind = "names_edited"
 	StrategySet      Kind = "strategy_set"
 	StrategyFailed   Kind = "strategy_failed"
 	StrategyFinding  Kind = "strategy_finding"
@@ -144,10 +147,25 @@ type Flow struct {
 
 // Step is the way of one shard.
 type Step struct {
-	Shard  sharding.ShardID `json:"shard"`
+	Shard  sharding.ShardID `json:"shard" unless:"name"`
+	Name   string           `json:"name,omitempty"`
 	From   sharding.NodeID  `json:"from"`
 	To     sharding.NodeID  `json:"to"`
 	Reason string           `json:"reason,omitempty"` // in the strategy's words
+}
+
+// MarshalJSON leaves out the number of a named shard.
+func (s Step) MarshalJSON() ([]byte, error) {
+	type fields Step
+	return wire.MarshalShard(fields(s), s.Shard, s.Name)
+}
+
+// label returns the name of the shard in quotes, or else its number.
+func (s Step) label() string {
+	if s.Name != "" {
+		return strconv.Quote(s.Name)
+	}
+	return fmt.Sprint(s.Shard)
 }
 
 // Decision says who has chosen homes or moves, and on what grounds.
@@ -192,7 +210,7 @@ func (e *Event) size() int {
 	const fixed, row = 512, 64
 	n := fixed + len(e.Text) + len(e.Why) + row*(len(e.Flows)+len(e.Shards))
 	for _, s := range e.Shards {
-		n += len(s.Reason)
+		n += len(s.Name) + len(s.Reason)
 	}
 	for _, w := range e.Workers {
 		n += row + len(w)

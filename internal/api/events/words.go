@@ -33,6 +33,8 @@ var causes = map[protocol.Cause]string{
 	protocol.CauseLapsed:     "The node's lease expired.",
 	protocol.CauseSuperseded: "The node restarted.",
 	protocol.CauseTimeout:    "The handoff timed out.",
+	protocol.CauseEdited:     "A new rule forbids the owner.",
+	protocol.CauseRoom:       "A shard that fewer workers may run needs the place.",
 	protocol.CauseOperator:   byOperator,
 	protocol.CauseFile:       "It is set in a node's configuration.",
 	protocol.CauseSwap:       "An operator swapped it in.",
@@ -74,10 +76,11 @@ func departure(d *protocol.Deregister, ttl time.Duration, last protocol.Conditio
 
 func pinning(p *protocol.PinShard, owner string) Event {
 	e := Event{Kind: ShardPinned, Type: p.Type, Node: p.Node, Why: byOperator}
-	e.Count, e.Shards = 1, []Step{{Shard: p.Shard, To: p.Node}}
-	e.Text = fmt.Sprintf("Shard %d of %s was pinned to %s %s.", p.Shard, p.Type, owner, p.Node)
+	step := Step{Shard: p.Shard, Name: p.Name, To: p.Node}
+	e.Count, e.Shards = 1, []Step{step}
+	e.Text = fmt.Sprintf("Shard %s of %s was pinned to %s %s.", step.label(), p.Type, owner, p.Node)
 	if p.Node == "" {
-		e.Kind, e.Text = ShardUnpinned, fmt.Sprintf("Shard %d of %s was unpinned.", p.Shard, p.Type)
+		e.Kind, e.Text = ShardUnpinned, fmt.Sprintf("Shard %s of %s was unpinned.", step.label(), p.Type)
 	}
 	return e
 }

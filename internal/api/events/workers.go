@@ -42,6 +42,8 @@ var summaryTexts = map[Kind]struct{ noun, what, why string }{
 	ShardsFenced:     {"shard", "did not start or stop in time", "The limit is worker.timeout."},
 	ShardsHomed:      {"shard", "got a worker", ""},
 	ShardsMoving:     {"shard", "began to move", ""},
+	ShardsStaying:    {"shard", "did not move", "The target did not prepare it. drover shard explain has the reason."},
+	NamesEdited:      {"shard", "had an edit", "An edit puts, deletes, pauses or resumes a name."},
 }
 
 // isSummary relies on the flows that any other event about the owners of shards has.
@@ -93,6 +95,9 @@ func (n *Narrator) tellWorkers(e *protocol.Entry, r coordinator.Result) {
 	for k := range changes {
 		n.countChanges(&changes[k])
 	}
+	if e.EditNames != nil && len(r.Touched) > 0 {
+		n.countEdit(e.EditNames, len(r.Touched))
+	}
 	for k := 0; e.UpdateWorkers == nil && k < len(r.Touched); k++ {
 		if n.workerType(r.Touched[k].Type) != nil {
 			n.countDecision(r.Touched[k])
@@ -117,6 +122,10 @@ func (n *Narrator) summaryOf(kind Kind, t sharding.TypeName, cause protocol.Caus
 }
 
 func (n *Narrator) countChanges(c *protocol.WorkerChanges) {
+	t := n.workerType(c.Type)
+	if t == nil {
+		return
+	}
 	worker := func(kind Kind, who sharding.Member) *summary {
 		s := n.summaryOf(kind, c.Type, "")
 		s.Count++
@@ -145,15 +154,35 @@ func (n *Narrator) countChanges(c *protocol.WorkerChanges) {
 		}
 	}
 	for _, failed := range c.Failed {
-		n.summaryOf(ShardsFailed, c.Type, "").countShard(Step{Shard: failed.Shard})
+		n.summaryOf(ShardsFailed, c.Type, "").countShard(t, Step{Shard: failed.Shard})
 	}
 	for _, deadly := range c.Quarantined {
 		s := n.summaryOf(ShardsFailed, c.Type, protocol.CauseLapsed)
-		s.countShard(Step{Shard: deadly.Shard, Reason: metadata.ReasonQuarantined})
+		s.countShard(t, Step{Shard: deadly.Shard, Reason: metadata.ReasonQuarantined})
 		s.Why = "A shard is in quarantine, because the workers that run it keep dying. "
 	}
 	for _, late := range c.TimedOut {
-		n.summaryOf(ShardsFenced, c.Type, "").countShard(Step{Shard: late.Shard})
+		n.summaryOf(ShardsFenced, c.Type, "").countShard(t, Step{Shard: late.Shard})
+	}
+	for _, mv := range c.Aborted {
+		if x, _ := n.State().Explain(c.Type, mv.Shard); x.Index == n.next.Index && x.Decision.Cause == protocol.CauseAborted {
+			n.summaryOf(ShardsStaying, c.Type, "").countShard(t, Step{Shard: mv.Shard, To: x.Record.Owner.Node, Reason: mv.Reason})
+		}
+	}
+}
+
+// countEdit counts the names that an edit has changed. Its examples are the first names of the edit.
+func (n *Narrator) countEdit(e *protocol.EditNames, changed int) {
+	s := n.summaryOf(NamesEdited, e.Type, "")
+	var put []string
+	for _, it := range e.Put[:min(len(e.Put), mostExamples)] {
+		put = append(put, it.Name)
+	}
+	s.Count += changed
+	for k, names := range [...][]string{put, e.Delete, e.Pause, e.Resume} {
+		for i := 0; i < len(names) && len(s.Shards) < min(mostExamples, s.Count); i++ {
+			s.Shards = append(s.Shards, Step{Name: names[i], Reason: [...]string{"put", "delete", "pause", "resume"}[k]})
+		}
 	}
 }
 
@@ -165,6 +194,8 @@ func (n *Narrator) countDecision(ts metadata.TypeShard) {
 	switch {
 	case x.Index != n.next.Index:
 		return
+	case x.Decision.Cause == protocol.CauseEdited && (r.Name == "" || r.Paused || r.Target == r.Owner):
+		return // it stops or restarts
 	case underWay(*r):
 		kind, step.From, step.To = ShardsMoving, r.Owner.Node, r.Target.Node
 	case r.Granted != n.next.Index:
@@ -176,12 +207,16 @@ func (n *Narrator) countDecision(ts metadata.TypeShard) {
 		s.Decision.Source = scheduler.SourceOf(x.Decision.Cause, x.Reason)
 		s.Why = whyShardsDo(&s.Event, s.cause)
 	}
-	s.countShard(step)
+	s.countShard(n.workerType(ts.Type), step)
 }
 
-func (s *summary) countShard(step Step) {
+// countShard does not list a named shard whose number the entry has vacated.
+func (s *summary) countShard(t *metadata.Type, step Step) {
 	s.Count++
-	if len(s.Shards) < mostExamples {
+	if it := t.Item(uint32(step.Shard)); it != nil {
+		step.Name = it.Name
+	}
+	if len(s.Shards) < mostExamples && (step.Name != "" || !t.Named()) {
 		s.Shards = append(s.Shards, step)
 	}
 }
@@ -193,11 +228,11 @@ func (n *Narrator) tellSummary(s *summary) {
 		names = append(names, string(w))
 	}
 	for _, step := range s.Shards {
-		names = append(names, fmt.Sprint(step.Shard))
+		names = append(names, step.label())
 	}
 	lead := ": "
 	if s.Count > len(names) {
-		lead, names = ", among them "+words.noun+" ", names[:1]
+		lead, names = ", among them "+words.noun+" ", names[:min(len(names), 1)]
 	}
 	s.Text = fmt.Sprintf("%s of %s %s%s.", scheduler.Count(s.Count, words.noun), s.Type, words.what, nodes(lead, names))
 	period := "minute"

@@ -147,7 +147,7 @@ func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error
 	case isClient:
 		p := &problem.Error{
 			Kind:   problem.Forbidden,
-			Detail: "the client token allows only /entities, /indexes, /batches and /cluster/map/{type}",
+			Detail: "the client token allows only /entities, /indexes, /batches, /shards and /cluster/map/{type}",
 		}
 		if need == read {
 			p.Hint = "use the read token or the admin token"
@@ -160,7 +160,7 @@ func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error
 	p := &problem.Error{Kind: problem.Forbidden, Detail: "the read token does not allow changes"}
 	if r.Method == http.MethodGet {
 		p.Detail = "the read token may not see the data of entities"
-	} else if need == client {
+	} else if need == client && r.Method != http.MethodPatch {
 		p.Detail = "the read token may not send messages to entities, not even those that only read"
 	}
 	if need == client {

@@ -271,7 +271,8 @@ func (s schemas) object(t reflect.Type) object {
 		if f.Tag.Get("schema") == "any" {
 			properties[name] = object{}
 		}
-		if !strings.Contains(options, "omit") {
+		// The tag unless names a field that may replace this one.
+		if !strings.Contains(options, "omit") && f.Tag.Get("unless") == "" {
 			required = append(required, name)
 		}
 	}

@@ -28,6 +28,9 @@ func Handle[Request, Reply any](
 			return err
 		}
 		c.noteDetail(&request)
+		if err := s.confineNames(c, &request); err != nil {
+			return err
+		}
 		ctx := c.r.Context()
 		if op.Timeout > 0 {
 			var cancel context.CancelFunc

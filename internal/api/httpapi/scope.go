@@ -1,9 +1,11 @@
 package httpapi
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/datamodel/keeper"
@@ -43,6 +45,10 @@ func checkScope(scope *config.Scope, c *call) *problem.Error {
 			denied.Hint = "pass a prefix that begins with it"
 		}
 	case "POST /entities/{type}", "POST /batches/{type}": // call.confine checks each line
+	case "PATCH /shards/{type}", "GET /shards/{type}": // confineNames checks the names
+		if scope.ReadOnly && route.method != http.MethodGet {
+			return outOfScope("reading")
+		}
 	case "GET /cluster/map/{type}": // it has no IDs
 	default:
 		return outOfScope("requests for entities")
@@ -99,6 +105,23 @@ func (c *call) confine(m *Message) error {
 	}
 	if c.scope.ReadOnly {
 		m.Payload, m.Command = slices.Concat([]byte{byte(keeper.FormatRead)}, m.Payload), protocol.Command{}
+	}
+	return nil
+}
+
+// confineNames applies the token to a request about named shards. It does nothing for other requests.
+func (s *Server) confineNames(c *call, request any) error {
+	r, is := request.(spec.Confiner)
+	if !is {
+		return nil
+	}
+	mayEdit := s.guard.checkWith(c.tokens, c, client) == nil && (c.scope == nil || !c.scope.ReadOnly)
+	for _, name := range r.Confine(mayEdit) {
+		if c.scope != nil && !strings.HasPrefix(name, c.scope.Prefix) {
+			denied := outOfScope("names that begin with " + quote(c.scope.Prefix))
+			denied.Hint = "use only such names, and list them with that prefix"
+			return denied
+		}
 	}
 	return nil
 }

@@ -19,7 +19,9 @@ func (t shardsText) write(p *pieces) error {
 		NumShards uint32            `json:"numShards"`
 		Separator string            `json:"key_separator,omitempty"`
 		Workers   bool              `json:"workers,omitempty"`
-	}{v.Type, v.Revision, v.NumShards, v.KeySeparator, v.Workers})
+		Named     bool              `json:"named,omitempty"`
+		Paused    int               `json:"paused,omitempty"`
+	}{v.Type, v.Revision, v.NumShards, v.KeySeparator, v.Workers, v.Named, v.Paused})
 	if err != nil {
 		return err
 	}
@@ -55,7 +57,11 @@ func (t shardsText) write(p *pieces) error {
 
 // appendShard adds the text that marshal makes of a shard, in a tenth of its time: there may be 100 000.
 func appendShard(b []byte, v *spec.ShardView) []byte {
-	b = strconv.AppendUint(append(b, `{"shard":`...), uint64(v.Shard), 10)
+	if v.Name == "" {
+		b = strconv.AppendUint(append(b, `{"shard":`...), uint64(v.Shard), 10)
+	} else {
+		b = appendText(append(b, `{"name":`...), v.Name)
+	}
 	b = appendText(append(b, `,"node":`...), string(v.Node))
 	b = append(append(append(b, `,"incarnation":"`...), v.Incarnation.String()...), '"')
 	b = strconv.AppendUint(append(b, `,"epoch":`...), uint64(v.Epoch), 10)

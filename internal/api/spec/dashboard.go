@@ -63,6 +63,7 @@ type TypeView struct {
 	Persistence string            `json:"persistence"`       // empty: this node's file does not have the type
 	Proxy       bool              `json:"proxy,omitempty"`   // its state is in the servers behind the nodes
 	Workers     bool              `json:"workers,omitempty"` // they own its shards
+	Named       bool              `json:"named,omitempty"`   // its shards have names
 	// OnDemand says that a shard has no owner until it is used.
 	OnDemand bool `json:"onDemand,omitempty"`
 }

@@ -17,7 +17,7 @@
 // A reply is a struct, sent as JSON with [] for every nil slice; or None; or a pointer to a struct, which is sent with
 // status 200 if there was nothing to do, and is otherwise nil.
 //
-// A request may implement Checker, and a reply StatusChooser and Restricter. Both may implement AuditDetailer.
+// A request may implement Checker and Confiner, a reply StatusChooser and Restricter, and both AuditDetailer.
 package spec
 
 import (

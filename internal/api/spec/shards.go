@@ -3,6 +3,7 @@ package spec
 import (
 	"iter"
 
+	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
@@ -125,6 +126,9 @@ type ShardsView struct {
 	KeySeparator string `json:"key_separator,omitempty"`
 	// Workers is set for a worker type. Its owners and regions are workers, which have no entities.
 	Workers bool `json:"workers,omitempty"`
+	// Named is set if the shards have names. NumShards then counts those, and Paused the ones that have stopped for it.
+	Named  bool `json:"named,omitempty"`
+	Paused int  `json:"paused,omitempty"`
 
 	Shards  []ShardView  `json:"shards"`  // by number; without those that have no home
 	Regions []RegionView `json:"regions"` // by node
@@ -137,7 +141,8 @@ type ShardsView struct {
 
 // ShardView is one shard. State is homed, moving or waiting (protocol.ShardState.String).
 type ShardView struct {
-	Shard       sharding.ShardID     `json:"shard"`
+	Shard       sharding.ShardID     `json:"shard" unless:"name"`
+	Name        string               `json:"name,omitempty"`
 	Node        sharding.NodeID      `json:"node"`
 	Incarnation sharding.Incarnation `json:"incarnation"`
 	Epoch       sharding.Epoch       `json:"epoch"`
@@ -181,19 +186,24 @@ type RegionView struct {
 
 // ExplainView says why a shard is where it is.
 type ExplainView struct {
-	Type   sharding.TypeName `json:"type"`
-	Shard  sharding.ShardID  `json:"shard"`
-	Node   sharding.NodeID   `json:"node"` // empty: no home
-	Epoch  sharding.Epoch    `json:"epoch"`
-	State  string            `json:"state" oneOf:"homed,moving,waiting,unassigned"` // unassigned: no home
-	Pinned sharding.NodeID   `json:"pinned,omitempty"`
+	Type  sharding.TypeName `json:"type"`
+	Shard sharding.ShardID  `json:"shard" unless:"name"`
+	// A named shard has Name instead of Shard. Status is its NameView.State, and Require its rule.
+	Name    string `json:"name,omitempty"`
+	Status  string `json:"status,omitempty"`
+	Require string `json:"require,omitempty"`
+
+	Node   sharding.NodeID `json:"node"` // empty: no home
+	Epoch  sharding.Epoch  `json:"epoch"`
+	State  string          `json:"state" oneOf:"homed,moving,waiting,unassigned"` // unassigned: no home
+	Pinned sharding.NodeID `json:"pinned,omitempty"`
 	// Standbys are the other nodes with an in-sync replica. Standby is the first of them.
 	Standby  sharding.NodeID   `json:"standby,omitempty"`
 	Standbys []sharding.NodeID `json:"standbys,omitempty"`
 	// MinReplicas is the minimum that the shard enforces. It is 0 if none is recorded, which means 1.
 	MinReplicas int `json:"minReplicas,omitempty"`
 	// Cause is explained in docs/reference/http.md. It is empty where nothing was decided yet.
-	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer,colocate,failover,failed"`
+	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer,colocate,failover,failed,edited,room"`
 	// Source names what has moved the shard last: see docs/reference/http.md. It is empty after an aborted move.
 	Source string `json:"source,omitempty"`
 	// Reason is in the strategy's own words.
@@ -225,6 +235,18 @@ type ExplainView struct {
 	// FailedOn is the worker on which the shard has failed last under this leader, and Failure the reason.
 	FailedOn sharding.NodeID `json:"failedOn,omitempty"`
 	Failure  string          `json:"failure,omitempty"`
+}
+
+// MarshalJSON leaves out the number of a named shard.
+func (v ExplainView) MarshalJSON() ([]byte, error) {
+	type fields ExplainView
+	return wire.MarshalShard(fields(v), v.Shard, v.Name)
+}
+
+// MarshalJSON leaves out the number of a named shard.
+func (v ShardView) MarshalJSON() ([]byte, error) {
+	type fields ShardView
+	return wire.MarshalShard(fields(v), v.Shard, v.Name)
 }
 
 // IsSettledOn reports whether the shard is on a node and not moving.

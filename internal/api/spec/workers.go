@@ -32,6 +32,7 @@ type WorkerTypeView struct {
 	Type    sharding.TypeName `json:"type"`
 	Shards  int               `json:"shards"`
 	Unowned int               `json:"unowned"`
+	Paused  int               `json:"paused,omitempty"` // names, which Shards does not count
 	Count   int               `json:"count"`
 	// States counts the workers by state. Unhealthy and Overdue ones can be in any.
 	States    map[string]int `json:"states"`
@@ -61,10 +62,11 @@ type WorkerView struct {
 	Tags     map[string]string `json:"tags,omitempty"`
 	Capacity uint64            `json:"capacity"`
 
-	Shards   int               `json:"shards"` // that it owns, with those that are starting or stopping
-	Starting int               `json:"starting"`
-	Stopping int               `json:"stopping"`
-	Metrics  map[string]uint64 `json:"metrics,omitempty"` // the sums over its shards, if all are known
+	Shards    int               `json:"shards"` // that it owns, with those that are starting or stopping
+	Starting  int               `json:"starting"`
+	Stopping  int               `json:"stopping"`
+	Preparing int               `json:"preparing,omitempty"` // further shards, which it loads before it gets them
+	Metrics   map[string]uint64 `json:"metrics,omitempty"`   // the sums over its shards, if all are known
 
 	LastCallMS int64 `json:"lastCallMs"` // how long ago
 	LeaseMS    int64 `json:"leaseMs"`

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -130,7 +131,7 @@ func CompleteShards(ctx context.Context, c *client.Client, args []string) (out [
 		return nil
 	}
 	for _, s := range v.Shards {
-		out = append(out, fmt.Sprint(s.Shard))
+		out = append(out, cmp.Or(s.Name, fmt.Sprint(s.Shard)))
 	}
 	return out
 }

@@ -32,6 +32,9 @@ func SummarizeWorkers(t spec.WorkerTypeView) string {
 	if t.Unowned > 0 {
 		text += fmt.Sprintf(" (%d without an owner)", t.Unowned)
 	}
+	if t.Paused > 0 {
+		text += fmt.Sprintf(", and %d paused", t.Paused)
+	}
 	return text
 }
 

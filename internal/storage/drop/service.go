@@ -131,6 +131,9 @@ func (s *Service) inspect(q coordinator.DropType) (status Status, err error) {
 		r := state.MayDrop(metadata.DropType(q))
 		err = control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
 		shards, exists := state.NumShards(q.Type)
+		if t := state.Type(q.Type); t != nil && t.Named() {
+			shards = uint32(t.NumWanted())
+		}
 		status = Status{
 			Dropped: !exists, Pending: state.Dropped(q.Type).Pending,
 			Shards: shards, Persistence: state.Persistence(q.Type), Nodes: state.StoreNodes(q.Type),

@@ -68,6 +68,7 @@ func (n *Node) Register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Health, httpapi.Local(health))
 	n.EntityAdmin().Register(s)
 	n.registerData(s)
+	n.registerNames(s)
 	n.registerPlans(s)
 	n.registerCommands(s)
 	n.registerUpgrade(s)
