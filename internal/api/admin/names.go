@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/base/iolock"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/coordinator"
@@ -38,6 +40,7 @@ const (
 type nameAPI struct {
 	operations *operationAPI
 	raft       *control.Server
+	file       *config.Config
 
 	mu     iolock.Mutex     // one sort at a time
 	items  []*metadata.Item // of the last type that was listed, by number
@@ -46,7 +49,7 @@ type nameAPI struct {
 }
 
 func newNameAPI(c Config, operations *operationAPI) *nameAPI {
-	a := &nameAPI{operations: operations, raft: c.Raft}
+	a := &nameAPI{operations: operations, raft: c.Raft, file: c.File}
 	c.Mux.Handle(callNames, rpc.Decoded(a.serveNames))
 	c.Mux.Handle(callEditNames, rpc.Decoded(a.serveEdit))
 	return a
@@ -58,6 +61,12 @@ func (a *nameAPI) register(s *httpapi.Server) {
 		return v, err
 	})
 	httpapi.Handle(s, spec.EditNames, a.edit)
+	s.CheckActivated = func(name sharding.TypeName) error {
+		if t, _ := a.file.Type(string(name)); t.Worker.Named && !a.operations.shardMap.IsWorkerType(name) {
+			return a.checkVersion()
+		}
+		return nil
+	}
 	httpapi.Handle(s, spec.PinName, httpapi.NoReply(func(ctx context.Context, r spec.PlaceNameRequest) error {
 		return a.place(ctx, opPin, r)
 	}))
@@ -92,7 +101,15 @@ func (a *nameAPI) place(ctx context.Context, op string, r spec.PlaceNameRequest)
 	if err := a.checkVersion(); err != nil { // an earlier release would ignore the name
 		return err
 	}
-	return a.operations.submit(ctx, operation{Op: op, Type: r.Type, Name: r.Name, Node: r.Node})
+	return ofNames(a.operations.submit(ctx, operation{Op: op, Type: r.Type, Name: r.Name, Node: r.Node}))
+}
+
+// ofNames replaces the usual hint for an unknown shard, which is about numbers.
+func ofNames(err error) error {
+	if p, is := errors.AsType[*problem.Error](err); is && p.Kind == problem.UnknownShard {
+		return &problem.Error{Kind: p.Kind, Detail: p.Detail, Hint: "check the spelling, or create it with a put"}
+	}
+	return err
 }
 
 func (a *nameAPI) call(ctx context.Context, method string, request any, policy rpc.Policy, reply any) error {
@@ -104,7 +121,7 @@ func (a *nameAPI) call(ctx context.Context, method string, request any, policy r
 		body, err = a.operations.calls.CallLeader(ctx, method, body, policy)
 	}
 	if err != nil {
-		return err
+		return ofNames(err)
 	}
 	return rpc.Unmarshal(body, reply)
 }
@@ -152,8 +169,10 @@ func (a *nameAPI) serveEdit(ctx context.Context, _ transport.Peer, e protocol.Ed
 	if err = cmp.Or(err, control.ErrorOf(answer)); err != nil {
 		return nil, err
 	}
-	a.operations.log.Info(fmt.Sprintf("an operator's request is carried out: of the names of %s, %d are created, %d "+
-		"changed and %d deleted", e.Type, v.Created, v.Changed, v.Deleted), "operation", "edit")
+	if v.Created+v.Changed+v.Deleted > 0 {
+		a.operations.log.Info(fmt.Sprintf("an operator's request is carried out: the names of %s are edited", e.Type),
+			"operation", "edit", "created", v.Created, "changed", v.Changed, "deleted", v.Deleted)
+	}
 	return cbor.Marshal(v)
 }
 

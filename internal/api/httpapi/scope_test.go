@@ -61,6 +61,8 @@ func checkScopedRoute(t *testing.T, scope config.Scope, method, path, typ, id st
 	switch {
 	case method == "POST":
 		body = `{"id":"` + id + `","message":{"add":1},"key":"k"}` + "\n"
+	case method == "PATCH":
+		body = `{"delete":["` + id + `"]}`
 	case strings.HasSuffix(path, "/watch"):
 		target += "?command=1"
 	case !isMap && !strings.Contains(path, "{id}"):
@@ -80,12 +82,12 @@ func checkScopedRoute(t *testing.T, scope config.Scope, method, path, typ, id st
 		(isMap || strings.HasPrefix(id, scope.Prefix))
 	if status("") == 401 {
 		require.Contains(t, []int{200, 403}, want, "the test needs a valid request for %s %s", method, path)
-		if !within {
+		if !within || method == "PATCH" && scope.ReadOnly {
 			want = 403
 		}
 	}
 	require.Equal(t, want, got, "%+v: %s %s", scope, method, target)
-	if got != 200 || method == "GET" {
+	if got != 200 || method != "POST" {
 		require.Empty(t, told, target)
 		return
 	}

@@ -2,7 +2,7 @@
 
 import { url } from "./api";
 import type { Cluster, ClusterNode } from "./cluster";
-import type { Shadow, ShardedType, Strategy, Worker } from "./views";
+import type { Shadow, ShardedType, ShardKey, Strategy, Worker } from "./views";
 import { count, figure, list } from "./words";
 
 export interface Action {
@@ -90,7 +90,15 @@ export function drainWorker(type: string, { name, state, shards }: Worker): Acti
   return { verb: "Drain", title: `Drain worker ${name}`, effects, path };
 }
 
-export function move(type: ShardedType, shard: number, from: string, to: string): Action {
+/** shardPath is the route of an operation on a shard. A name goes into the query. */
+export function shardPath(type: ShardedType, shard: ShardKey, verb: string, node = ""): string {
+  const query = node && url`node=${node}`;
+  if (typeof shard === "string")
+    return url`cluster/shards/${type.name}/${verb}?name=${shard}` + (query && `&${query}`);
+  return url`cluster/shards/${type.name}/${shard}/${verb}` + (query && `?${query}`);
+}
+
+export function move(type: ShardedType, shard: ShardKey, from: string, to: string): Action {
   return {
     verb: "Move",
     title: `Move shard ${shard} of ${type.name} to ${to}`,
@@ -99,26 +107,26 @@ export function move(type: ShardedType, shard: number, from: string, to: string)
       stateOnMove(type),
       "The strategy may move it again unless you pin it.",
     ],
-    path: url`cluster/shards/${type.name}/${shard}/move?node=${to}`,
+    path: shardPath(type, shard, "move", to),
   };
 }
 
-export function pin(type: ShardedType, shard: number, from: string, to: string): Action {
+export function pin(type: ShardedType, shard: ShardKey, from: string, to: string): Action {
   const moves = from && from !== to ? [`The shard moves from ${from} to ${to}.`, stateOnMove(type)] : [];
   return {
     verb: "Pin",
     title: `Pin shard ${shard} of ${type.name} to ${to}`,
     effects: [...moves, `No strategy moves it away from ${to} until you unpin it.`],
-    path: url`cluster/shards/${type.name}/${shard}/pin?node=${to}`,
+    path: shardPath(type, shard, "pin", to),
   };
 }
 
-export function unpin(type: ShardedType, shard: number): Action {
+export function unpin(type: ShardedType, shard: ShardKey): Action {
   return {
     verb: "Unpin",
     title: `Unpin shard ${shard} of ${type.name}`,
     effects: ["The shard stays where it is, and the strategy may move it again."],
-    path: url`cluster/shards/${type.name}/${shard}/pin`,
+    path: shardPath(type, shard, "pin"),
   };
 }
 

@@ -6,7 +6,7 @@ import type { Action } from "./actions";
 import type { Problem } from "./api";
 import { type ClusterNode, isUnhealthy, usePage } from "./cluster";
 import { slugOf, to } from "./route";
-import type { Flow, Member, Step } from "./views";
+import type { Flow, Member, ShardKey, Step } from "./views";
 import { figure, sentence } from "./words";
 
 interface Parent {
@@ -191,10 +191,10 @@ export function Table({ label, heads, long, children }: Parent & { label: string
   );
 }
 
-export function ShardLink({ type, shard }: { type: string; shard: number }) {
+export function ShardLink({ type, shard }: { type: string; shard: ShardKey }) {
   return (
     <a class="link" aria-label={`Shard ${shard}`} href={to.shard(type, shard)}>
-      {shard}
+      <bdi>{shard}</bdi>
     </a>
   );
 }
@@ -205,18 +205,20 @@ export function Steps({ label, type, steps, total }: { label: string; type: stri
   return (
     <>
       <Table label={label} heads={["Shard", "Nodes", ...(reasons ? ["Reason"] : [])]}>
-        {shown.map((step) => (
-          <tr key={step.shard}>
+        {shown.map((step, i) => (
+          <tr key={i}>
             <td>
-              <ShardLink type={type} shard={step.shard} />
+              <ShardLink type={type} shard={step.name ?? step.shard} />
             </td>
             <td>
               {step.to ? (
                 <Way {...step} />
               ) : (
-                <>
-                  from <NodeName name={step.from} />
-                </>
+                step.from && (
+                  <>
+                    from <NodeName name={step.from} />
+                  </>
+                )
               )}
             </td>
             {reasons && <td class="text">{step.reason}</td>}

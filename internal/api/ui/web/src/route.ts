@@ -3,12 +3,12 @@
 
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { url } from "./api";
-import type { ClusterEvent, EntityName } from "./views";
+import type { ClusterEvent, EntityName, ShardKey } from "./views";
 
 type Place =
   | { page: "overview" | "operations" | "plan" | "unknown" }
   | { page: "placement" | "services" | "entities"; type?: string }
-  | { page: "shard"; type: string; shard: number }
+  | { page: "shard"; type: string; shard: ShardKey }
   | { page: "node"; name: string }
   | { page: "entity"; type: string; entity: EntityName };
 
@@ -24,7 +24,8 @@ export const to = {
   services: (type?: string) => below("services", type),
   entities: (type?: string) => below("entities", type),
   event: (e: ClusterEvent) => below("placement", e.type) + url`?event=${e.id}`,
-  shard: (type: string, shard: number) => url`#/shards/${type}/${shard}`,
+  shard: (type: string, shard: ShardKey) =>
+    typeof shard === "string" ? url`#/names/${type}/${shard}` : url`#/shards/${type}/${shard}`,
   node: (name: string) => url`#/nodes/${name}`,
   entity: ({ type, escapedId }: EntityName) => `${below("entities", type)}/${escapedId}`,
 };
@@ -76,6 +77,7 @@ function placeOf(path: string): Place {
   const [name, rest] = [decode(second), others.join("/")];
   if (page === "entities" && name && rest) return { page: "entity", type: name, entity: entityAt(name, rest) };
   if (page === "shards" && name && /^\d{1,9}$/.test(rest)) return { page: "shard", type: name, shard: Number(rest) };
+  if (page === "names" && name && rest) return { page: "shard", type: name, shard: decode(rest) };
   if (rest) return { page: "unknown" };
   if (page === "placement" || page === "services" || page === "entities") return { page, type: name || undefined };
   if (name) return page === "nodes" ? { page: "node", name } : { page: "unknown" };

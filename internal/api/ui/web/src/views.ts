@@ -12,7 +12,27 @@ export interface ShardedType {
   persistence: string;
   proxy?: boolean;
   workers?: boolean;
+  named?: boolean;
   onDemand?: boolean;
+}
+
+/** ShardKey is the name of a shard if it has one, and otherwise its number. */
+export type ShardKey = number | string;
+
+export interface NamedShards {
+  shards: NamedShard[];
+  next?: string;
+  total?: number;
+}
+
+export interface NamedShard {
+  name: string;
+  state: string;
+  require?: string;
+  owner?: string;
+  blocked?: string;
+  failedOn?: string;
+  failure?: string;
 }
 
 export interface Workers {
@@ -44,6 +64,7 @@ export interface Worker {
   shards: number;
   starting: number;
   stopping: number;
+  preparing?: number;
   metrics?: Record<string, number>;
   lastCallMs: number;
 }
@@ -235,7 +256,9 @@ export interface Migration {
 }
 
 export interface Step {
+  /** It is absent if there is a name. */
   shard: number;
+  name?: string;
   from: string;
   to: string;
   reason?: string;
@@ -278,6 +301,10 @@ export interface ClusterEvent {
 }
 
 export interface Explanation extends Decision {
+  status?: string;
+  require?: string;
+  failedOn?: string;
+  failure?: string;
   minReplicas?: number;
   node: string;
   epoch: number;

@@ -7,6 +7,7 @@ import { go, to } from "../route";
 import { heirs } from "../story";
 import type { ShardMap } from "../views";
 import { byName, count, figure, sentence } from "../words";
+import { NameList } from "../workers/names";
 import { WorkerHealth } from "../workers/state";
 import { Field, PenCanvas } from "./field";
 import { Colouring, FairShare, MetricBars, type Metrics, metricsOf, Scale } from "./load";
@@ -148,6 +149,16 @@ const LEGEND = {
 export function MapPanel() {
   const { overview, type, map, levels, led } = usePage();
   if (!type) return null;
+  const types = overview.types.length > 1 && (
+    <select aria-label="Type" value={type.name} onChange={(e) => go(to.placement(e.currentTarget.value))}>
+      {overview.types.map(({ name }) => (
+        <option key={name} value={name}>
+          {name}
+        </option>
+      ))}
+    </select>
+  );
+  if (type.named) return <NameList key={type.name} type={type.name} tools={types} />;
   const tools = (
     <form
       class="tools"
@@ -157,15 +168,7 @@ export function MapPanel() {
       }}
     >
       <Colouring />
-      {overview.types.length > 1 && (
-        <select aria-label="Type" value={type.name} onChange={(e) => go(to.placement(e.currentTarget.value))}>
-          {overview.types.map(({ name }) => (
-            <option key={name} value={name}>
-              {name}
-            </option>
-          ))}
-        </select>
-      )}
+      {types}
       <input
         name="shard"
         type="number"

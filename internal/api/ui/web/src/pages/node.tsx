@@ -15,6 +15,7 @@ import type { ClusterEvent, ShardedType, ShardMap, Workers } from "../views";
 import { count, figure, sentence } from "../words";
 import { WorkerDetails } from "../workers/details";
 import { tagsOf } from "../workers/list";
+import { NameList } from "../workers/names";
 import { Layout, NotFound } from "./layout";
 
 const AT_ONCE = 200;
@@ -119,9 +120,13 @@ export function NodePage({ name }: { name: string }) {
     if (!processes.length) return [];
     return [
       ...processes.map((w) => <WorkerDetails key={`${type.name} ${w.incarnation}`} type={type.name} worker={w} />),
-      <Panel key={type.name} title={`Shards of ${type.name}`}>
-        <OwnedShards name={name} type={type} />
-      </Panel>,
+      type.named ? (
+        <NameList key={type.name} type={type.name} owner={name} />
+      ) : (
+        <Panel key={type.name} title={`Shards of ${type.name}`}>
+          <OwnedShards name={name} type={type} />
+        </Panel>
+      ),
     ];
   });
   const concerns = (e: ClusterEvent) =>

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { move, pin, unpin } from "../actions";
+import { move, pin, shardPath, unpin } from "../actions";
 import { url } from "../api";
 import { usePage } from "../cluster";
 import { isDurable } from "../entities/names";
@@ -9,8 +9,9 @@ import { Grounds } from "../panels/decision";
 import { EventLink } from "../panels/timeline";
 import { Act, Facts, NodeName, NodeNames, Panel, Prose, ShardLink, Trouble } from "../parts";
 import { to } from "../route";
-import type { ClusterEvent, ClusterLoad, Explanation, Resource, ShardedType } from "../views";
+import type { ClusterEvent, ClusterLoad, Explanation, Resource, ShardedType, ShardKey } from "../views";
 import { clock, sentence } from "../words";
+import { NAME_TONES } from "../workers/names";
 import { Layout } from "./layout";
 
 const MOST_EVENTS = 20;
@@ -41,12 +42,14 @@ const CAUSES: Record<string, string> = {
   lapsed: "The lease of its last owner expired.",
   failover: "The short lease of its last owner was revoked.",
   superseded: "Its last owner restarted.",
+  edited: "An operator paused it, or changed its data or its rule.",
+  room: "A shard that fewer workers may run needed its place.",
   timeout: "Its handoff timed out.",
 };
 
 interface ShardProps {
   type: ShardedType;
-  shard: number;
+  shard: ShardKey;
 }
 
 function ShardActions({ type, shard, now }: ShardProps & { now: Explanation }) {
@@ -74,8 +77,8 @@ function ShardActions({ type, shard, now }: ShardProps & { now: Explanation }) {
 }
 
 /** partOf says what an event has done to one of its shards. */
-function partOf(e: ClusterEvent, shard: number, owner: string): string {
-  const { from, to } = e.shards?.find((step) => step.shard === shard) ?? {};
+function partOf(e: ClusterEvent, shard: ShardKey, owner: string): string {
+  const { from, to } = e.shards?.find((step) => (step.name ?? step.shard) === shard) ?? {};
   const texts: Record<string, string> = {
     shards_homed: `It was allocated to ${owner} ${to}.`,
     shards_moving: `It started moving from ${owner} ${from}.`,
@@ -88,7 +91,9 @@ function partOf(e: ClusterEvent, shard: number, owner: string): string {
 
 function ShardEvents({ type, shard }: ShardProps) {
   const { events, history } = usePage();
-  const past = events.filter((e) => e.type === type.name && e.shards?.some((step) => step.shard === shard));
+  const past = events.filter(
+    (e) => e.type === type.name && e.shards?.some((step) => (step.name ?? step.shard) === shard),
+  );
   return (
     <Panel title="Events">
       <Trouble problem={history.problem} />
@@ -112,7 +117,7 @@ function ShardEvents({ type, shard }: ShardProps) {
 
 function ShardLoad({ type, shard, by }: ShardProps & { by: Resource }) {
   const { data, problem } = usePoll<ClusterLoad>(url`cluster/load?type=${type.name}&levels=${by}`, 3000);
-  return <>{data?.levels && !problem ? shardText(data, data.levels, shard) : "–"}</>;
+  return <>{data?.levels && !problem ? shardText(data, data.levels, Number(shard)) : "–"}</>;
 }
 
 function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
@@ -126,6 +131,7 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
     now.blocked,
     now.violation,
     now.apart,
+    now.failedOn && `it failed last on worker ${now.failedOn}: ${now.failure}`,
     now.deferred && `a move is deferred: ${now.deferred}`,
   ];
   return (
@@ -137,6 +143,7 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
               Owner: <NodeName name={now.node} none="none" />,
               "Moving to": target && <NodeName name={target} />,
               "Pinned to": now.pinned && <NodeName name={now.pinned} />,
+              Rule: now.require,
               Standbys: !type.workers && <NodeNames names={now.standbys ?? []} />,
               "Writes need": (now.minReplicas ?? 1) > 1 && `${now.minReplicas} replicas`,
               Follows: now.follows && (
@@ -184,8 +191,8 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
 }
 
 export function ShardPage({ type, shard }: ShardProps) {
-  const { data: now, problem } = usePoll<Explanation>(url`cluster/shards/${type.name}/${shard}/explain`, 1000);
-  const [state, tone] = STATES[now?.state ?? ""] ?? [];
+  const { data: now, problem } = usePoll<Explanation>(shardPath(type, shard, "explain"), 1000);
+  const [state, tone] = now?.status ? [now.status, NAME_TONES[now.status]] : (STATES[now?.state ?? ""] ?? []);
   const tools = (
     <>
       {state && <span class={`tag ${tone}`}>{state}</span>}

@@ -25,6 +25,7 @@ export function WorkerDetails({ type, worker }: { type: string; worker: Worker }
             Shards: figure(worker.shards),
             Starting: worker.starting || undefined,
             Stopping: worker.stopping || undefined,
+            Preparing: worker.preparing,
             "Last call": `${figure(worker.lastCallMs / 1000)} s ago`,
             ...Object.fromEntries(
               Object.entries(worker.metrics ?? {}).map(([name, n]) => [`Load ${name}`, figure(n)]),

@@ -1,0 +1,87 @@
+// The shards of a named type. Their numbers mean nothing to users, so they have a list and no map.
+
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { url } from "../api";
+import { TextInput } from "../input";
+import { usePoll } from "../live";
+import { NodeName, Panel, ShardLink, Table, Trouble } from "../parts";
+import type { NamedShard, NamedShards } from "../views";
+import { count, sentence } from "../words";
+
+const AT_ONCE = 50;
+
+/** NAME_TONES has the states of a named shard. */
+export const NAME_TONES: Record<string, string> = {
+  running: "good",
+  starting: "busy",
+  moving: "busy",
+  stopping: "busy",
+  waiting: "warn",
+  paused: "",
+};
+
+const noteOf = ({ blocked, failedOn, failure }: NamedShard): string =>
+  [blocked && sentence(blocked), failedOn && `Last failure on ${failedOn}: ${failure}`].filter(Boolean).join(" ");
+
+/** NameList lists all names of a type, or those of one worker. */
+export function NameList({ type, owner = "", tools }: { type: string; owner?: string; tools?: ComponentChildren }) {
+  const [{ prefix, state, after }, setQuery] = useState({ prefix: "", state: "", after: "" });
+  const path = url`shards/${type}?data=0&limit=${AT_ONCE}&owner=${owner}&prefix=${prefix}&after=${after}`;
+  const { data, problem } = usePoll<NamedShards>(state ? path + url`&state=${state}` : path, 2000);
+  const filters = (
+    <span class="tools">
+      {tools}
+      <select
+        aria-label="State"
+        value={state}
+        onChange={(e) => setQuery({ prefix, state: e.currentTarget.value, after: "" })}
+      >
+        <option value="">any state</option>
+        {Object.keys(NAME_TONES).map((name) => (
+          <option key={name}>{name}</option>
+        ))}
+      </select>
+      <TextInput label="Name begins with" value={prefix} change={(prefix) => setQuery({ prefix, state, after: "" })} />
+    </span>
+  );
+  return (
+    <Panel title={`Shards of ${type}`} tools={filters}>
+      <Trouble problem={problem} />
+      {!!data?.shards.length && (
+        <Table label={`Shards of ${type}`} heads={["Name", "State", "Worker", "Rule", "Note"]} long>
+          {data.shards.map((s) => (
+            <tr key={s.name}>
+              <td class="text">
+                <ShardLink type={type} shard={s.name} />
+              </td>
+              <td>
+                <span class={`tag ${NAME_TONES[s.state]}`}>{s.state}</span>
+              </td>
+              <td>
+                <NodeName name={s.owner ?? ""} none="none" />
+              </td>
+              <td class="text">{s.require}</td>
+              <td class="text">{noteOf(s)}</td>
+            </tr>
+          ))}
+        </Table>
+      )}
+      {data && (
+        <p class="dim">
+          Showing {data.shards.length} of the type's {count(data.total ?? 0, "name")}.{" "}
+          {after && (
+            <button type="button" onClick={() => setQuery({ prefix, state, after: "" })}>
+              First page
+            </button>
+          )}{" "}
+          {data.next && (
+            <button type="button" onClick={() => setQuery({ prefix, state, after: data.next ?? "" })}>
+              Next page
+            </button>
+          )}
+        </p>
+      )}
+    </Panel>
+  );
+}
