@@ -259,6 +259,12 @@ func entries() []*Entry {
 				Stopped: shards, Failed: shards, TimedOut: shards, Lapsed: shards,
 			}}}
 		}),
+		e(KindEditNames, func(e *Entry) {
+			e.EditNames = &EditNames{
+				Type: "camera", Put: []NamedShard{{"gate-3", []byte(`{"fps":5}`), "site=oslo"}}, Delete: []string{"a"},
+				Pause: []string{"b"}, Resume: []string{"c"},
+			}
+		}),
 	}
 }
 

@@ -133,22 +133,22 @@ func TestRollbackKeepsAHardLimit(t *testing.T) {
 
 func TestOperatorsObeyAHardLimit(t *testing.T) {
 	r := newLimitedRig(t, "five", nil)
-	move := func(from string) Request { return MoveShard{"t", sharding.ShardID(r.shardsOn(from)[0]), "w1"} }
+	move := func(from string) Request { return MoveShard{"t", sharding.ShardID(r.shardsOn(from)[0]), "w1", ""} }
 	proposed := r.step(Requested{ID: 1, Request: move("w2")})
 	refusal := of[Answer](r.step(Requested{ID: 2, Request: move("w3")}))[0]
 	assert.Contains(t, refusal.Err, `hard Limit "memory"`, "the first move is on its way into the log")
 	r.commit(proposed)
 	assert.Equal(t, CodeRefused, r.ask(move("w3")).Code, "and now in progress")
-	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w3")[0]), "w1"}).Code)
-	assert.Empty(t, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w1")[0]), "w1"}).Err, "it is there already")
+	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w3")[0]), "w1", ""}).Code)
+	assert.Empty(t, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w1")[0]), "w1", ""}).Err, "it is there already")
 }
 
 func TestPinnedShardsWaitForRoom(t *testing.T) {
 	r := newLimitedRig(t, "leastshard", nil)
 	r.named["w3"].hangs = true // so the pins are still to be followed after the swap
 	for _, shard := range r.shardsOn("w3") {
-		require.Empty(t, r.ask(MoveShard{"t", sharding.ShardID(shard), "w2"}).Err)
-		require.Empty(t, r.ask(PinShard{"t", sharding.ShardID(shard), "w1"}).Err)
+		require.Empty(t, r.ask(MoveShard{"t", sharding.ShardID(shard), "w2", ""}).Err)
+		require.Empty(t, r.ask(PinShard{"t", sharding.ShardID(shard), "w1", ""}).Err)
 	}
 	r.swap("five")
 	r.named["w3"].silent = true

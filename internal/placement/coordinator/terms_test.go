@@ -33,8 +33,8 @@ type modules struct {
 	noTerms bool // no terms can be had
 	hides   bool // the policy exports no terms
 	reads   int
-	memo    []byte // of one of namedPolicies
-	traps   string // the node for which its Require cannot be evaluated
+	memos   map[string][]byte // of one of namedPolicies, by class
+	traps   string            // the node for which its Require cannot be evaluated
 	// probe, if set, is the result for a policy that exports no terms.
 	probe func(*pluginapi.Snapshot) protocol.RequireStatus
 }
@@ -76,7 +76,7 @@ func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
 	strategy := answer(specOf("leastshard"))
 	named := namedPolicies[ask.Spec.Digest]
 	if named != nil {
-		ev.Terms, ask.Input.Memo = s.terms(ask.Spec, ask.Input), s.memo
+		ev.Terms, ask.Input.Memo = s.terms(ask.Spec, ask.Input), s.memos[ask.Class]
 		if !s.ignores {
 			strategy = named
 		}
@@ -97,7 +97,10 @@ func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
 		ev.Homes, _ = strategy.Allocate(ask.Input, ask.Shards)
 	default:
 		ev.Plan, _ = strategy.Rebalance(ask.Input)
-		s.memo = ev.Plan.Memo
+		if s.memos == nil {
+			s.memos = map[string][]byte{}
+		}
+		s.memos[ask.Class] = ev.Plan.Memo
 	}
 	return ev
 }
@@ -184,7 +187,7 @@ func TestShardsWaitWithoutTerms(t *testing.T) {
 	assert.Empty(t, r.owner(0))
 	assert.Contains(t, r.m.Obstacles("t", 0).Blocked, "has yet to read")
 
-	assert.Empty(t, of[Answer](r.do(Requested{ID: 1, Request: MoveShard{"t", 0, "us"}})), "it is held")
+	assert.Empty(t, of[Answer](r.do(Requested{ID: 1, Request: MoveShard{"t", 0, "us", ""}})), "it is held")
 	r.at = r.at.Add(termsTimeout)
 	refusal := of[Answer](r.do(r.ticked()))[0]
 	assert.Equal(t, CodeRefused, refusal.Code)
@@ -269,17 +272,17 @@ func TestPreferDoesNotHidePermittedWorkers(t *testing.T) {
 
 func TestOperatorCannotBreakRequire(t *testing.T) {
 	r := newRuledRig(t, "e1", "us")
-	for _, q := range []Request{MoveShard{"t", 0, "us"}, PinShard{"t", 1, "us"}} {
+	for _, q := range []Request{MoveShard{"t", 0, "us", ""}, PinShard{"t", 1, "us", ""}} {
 		a := r.ask(q)
 		assert.Equal(t, CodeRefused, a.Code)
 		assert.Contains(t, a.Err, "Require 1")
 	}
-	assert.Empty(t, r.ask(PinShard{"t", 2, "us"}).Err)
+	assert.Empty(t, r.ask(PinShard{"t", 2, "us", ""}).Err)
 
 	// A request must not follow a swap into the log unchecked.
 	r.swap("leastshard")
 	swap := r.step(Requested{ID: 1, Request: SwapStrategy{Type: "t", Spec: specOf("eu")}})
-	assert.Empty(t, of[Propose](r.step(Requested{ID: 2, Request: PinShard{"t", 0, "us"}})))
+	assert.Empty(t, of[Propose](r.step(Requested{ID: 2, Request: PinShard{"t", 0, "us", ""}})))
 	answers := of[Answer](r.answer(r.commit(swap)))
 	require.Len(t, answers, 2)
 	assert.Equal(t, CodeRefused, answers[1].Code)
@@ -288,8 +291,8 @@ func TestOperatorCannotBreakRequire(t *testing.T) {
 func TestPolicyLiftsAForbiddenPin(t *testing.T) {
 	r := newRuledRig(t, "e1", "us")
 	r.swap("leastshard")
-	require.Empty(t, r.ask(PinShard{"t", 0, "us"}).Err)
-	require.Empty(t, r.ask(PinShard{"t", 2, "us"}).Err)
+	require.Empty(t, r.ask(PinShard{"t", 0, "us", ""}).Err)
+	require.Empty(t, r.ask(PinShard{"t", 2, "us", ""}).Err)
 	r.run(workerLease)
 	r.swap("eu")
 	assert.Contains(t, r.m.Obstacles("t", 0).Violation, "Require 1 forbids")
@@ -317,7 +320,7 @@ func TestRequireOutranksColocation(t *testing.T) {
 		g.readTerms()
 		g.follower.Strategy = specOf("eu")
 	}, "us", "ea")
-	require.Empty(t, g.ask(PinShard{"t", 0, "us"}).Err)
+	require.Empty(t, g.ask(PinShard{"t", 0, "us", ""}).Err)
 	g.settle()
 	owners := g.m.state.Shards("f")
 	assert.Equal(t, []sharding.NodeID{"ea", "ea", "us"},
@@ -364,8 +367,8 @@ func TestPolicyAbortsACopyToAForbiddenNode(t *testing.T) {
 	k.readTerms()
 	k.do(Requested{ID: 1, Request: Pause{On: true}})
 	k.add("us")
-	require.Empty(t, k.ask(MoveShard{"t", 0, "us"}).Err)
-	require.Empty(t, k.ask(MoveShard{"t", 2, "us"}).Err)
+	require.Empty(t, k.ask(MoveShard{"t", 0, "us", ""}).Err)
+	require.Empty(t, k.ask(MoveShard{"t", 2, "us", ""}).Err)
 	require.Empty(t, k.ask(SwapStrategy{Type: "t", Spec: specOf("eu")}).Err)
 	assert.Equal(t, []uint32{2}, k.m.runs["t"].scheduler.Copying())
 }
@@ -436,7 +439,7 @@ func TestALoggedRequireOutranksTheLabel(t *testing.T) {
 	r.answer(cmds)
 	r.failOver()
 	r.run(workerLease)
-	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", 0, "us"}).Code)
+	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", 0, "us", ""}).Code)
 }
 
 func TestProbesThatTimeOutEndInAFinding(t *testing.T) {
@@ -548,7 +551,7 @@ func TestAWorkerForWhichRequireFailsIsNamed(t *testing.T) {
 	r.add("e4")
 	r.run(time.Minute)
 	assert.Equal(t, []string{"e4", "e4"}, []string{r.owner(0), r.owner(1)})
-	assert.Contains(t, r.ask(MoveShard{"t", 0, "e3"}).Err, "fails for node e3 (trap: boom)")
+	assert.Contains(t, r.ask(MoveShard{"t", 0, "e3", ""}).Err, "fails for node e3 (trap: boom)")
 }
 
 func TestAShardLeavesAForbiddenNodeForASlowOneButNotAFailingOne(t *testing.T) {
@@ -585,7 +588,7 @@ func TestAPolicyWorksWithoutTheWorkerForWhichItTraps(t *testing.T) {
 	r.add("e2")
 	for _, shard := range []sharding.ShardID{0, 1, 5} {
 		r.run(2 * workerLease)
-		require.Empty(t, r.ask(PinShard{"t", shard, "e2"}).Err)
+		require.Empty(t, r.ask(PinShard{"t", shard, "e2", ""}).Err)
 	}
 	r.run(workerLease)
 	r.modules.traps = "e2"

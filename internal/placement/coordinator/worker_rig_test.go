@@ -45,6 +45,13 @@ type testWorker struct {
 	fails  func(shard uint32) bool
 	hangs  bool                       // its starts and stops never end
 	load   func(shard uint32) float64 // of the metric "cost"
+
+	names  map[workerapi.Grant]workerapi.Description // of all grants that it has been told of
+	starts int
+
+	loadTime  time.Duration // of a preparation
+	loadFails bool
+	loading   map[workerapi.Grant]sharding.Instant // when each preparation began
 }
 
 func newWorkerRig(t *testing.T, shards uint32, edit func(*protocol.WorkerSettings)) *workerRig {
@@ -103,7 +110,9 @@ func (r *workerRig) add(name string) *testWorker {
 	r.started++
 	w := &testWorker{typ: "t", call: workerapi.Call{
 		Name: cmp.Or(name, fmt.Sprintf("w%04d", r.started)), ID: fmt.Sprintf("process-%08d", r.started),
+		Names: true,
 	}}
+	w.names, w.loading = map[workerapi.Grant]workerapi.Description{}, map[workerapi.Grant]sharding.Instant{}
 	r.workers = append(r.workers, w)
 	return w
 }
@@ -190,15 +199,24 @@ func (w *testWorker) follow(now sharding.Instant, reply workerapi.Reply) {
 	before := slices.Concat(c.Running, c.Busy)
 	wasRunning := c.Running
 	c.Seen, c.Running, c.Busy, c.Failed, c.Error = reply.Revision, nil, nil, nil, "no database"
+	for _, d := range reply.Names {
+		w.names[d.Grant] = d
+	}
+	settled := w.prepare(now, reply)
 	for _, g := range reply.Run {
 		_, runs := slices.BinarySearchFunc(wasRunning, g, workerapi.Compare)
 		switch {
+		case reply.Named && w.names[g].Name == "":
+			settled = false
 		case w.fails != nil && w.fails(g.Shard()):
 			c.Failed = append(c.Failed, g)
 		case w.hangs && !runs:
 			c.Busy = append(c.Busy, g)
 		default:
 			c.Running = append(c.Running, g)
+			if !runs {
+				w.starts++
+			}
 		}
 	}
 	for _, g := range before {
@@ -216,9 +234,29 @@ func (w *testWorker) follow(now sharding.Instant, reply workerapi.Reply) {
 	switch {
 	case ends && len(reply.Run)+len(reply.Stop) == 0:
 		c.State = workerapi.Gone
+	case !settled:
 	case reply.State != workerapi.Joining && len(c.Failed)+len(reply.Stop) == 0 && slices.Equal(wasRunning, c.Running):
 		w.nextAt = now.Add(workerLease / 3)
 	}
+}
+
+// prepare reports whether the worker has no news about preparations.
+func (w *testWorker) prepare(now sharding.Instant, reply workerapi.Reply) bool {
+	c, before := &w.call, w.loading
+	wasPrepared := c.Prepared
+	c.Preparing, c.Prepared, w.loading = nil, nil, map[workerapi.Grant]sharding.Instant{}
+	for _, g := range reply.Prepare {
+		w.loading[g] = cmp.Or(before[g], now)
+		switch {
+		case now.Sub(w.loading[g]) < w.loadTime:
+			c.Preparing = append(c.Preparing, g)
+		case w.loadFails:
+			c.Failed = append(c.Failed, g)
+		default:
+			c.Prepared = append(c.Prepared, g)
+		}
+	}
+	return len(c.Preparing) == 0 && slices.Equal(wasPrepared, c.Prepared)
 }
 
 func (w *testWorker) leave() { w.call.State, w.nextAt = workerapi.Leaving, 0 }

@@ -166,6 +166,7 @@ func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 		}
 		if why := v.rules.refusal(i, owners[k]); why != "" && !v.config.OffRules.PolicyHome {
 			a.postpone([]uint32{i}, v.nextInterval())
+			a.needsRoom(i)
 			a.refusals.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: why})
 			continue
 		}
