@@ -4,6 +4,10 @@ import "github.com/droverhq/drover/internal/worker/holder"
 
 func init() {
 	holder.LeaseOf = func(shard any) (holder.Lease, bool) { return shard.(*Shard).lease() }
+	holder.StartOf = func(shard any) holder.Start {
+		s := shard.(*Shard)
+		return holder.Start{Shards: s.count, Name: s.name, Data: s.data}
+	}
 	holder.ForgetLoad = func(worker any) { worker.(*Worker).forgetLoad() }
 }
 

@@ -41,10 +41,11 @@ func newRunCommand() *cobra.Command {
 		Short: "Run a program for each shard that the cluster gives this worker",
 		Long: `Join a worker type, and run PROGRAM once for each shard, with DROVER_SHARD, DROVER_SHARDS and
 DROVER_EPOCH in its environment. It gets SIGTERM when its shard must stop. It and its children end
-before the lease does, even if this command is paused or killed.
+before the lease does, even if this command is paused or killed. A named shard's name and JSON data
+are in DROVER_NAME and DROVER_DATA.
 
-With --hook, PROGRAM instead runs after each change, and reads a line "SHARD EPOCH" for each shard.
-It is run with no line before the lease ends.
+With --hook, PROGRAM instead runs after each change, and reads a line "SHARD EPOCH" for each shard,
+or "NAME<TAB>EPOCH<TAB>DATA" if the type is named. It is run with no line before the lease ends.
 
 SIGTERM or Ctrl-C hands off the shards. A second signal stops them at once. The exit code is 3 if a
 newer process has taken the worker's name.`,
@@ -59,13 +60,15 @@ newer process has taken the worker's name.`,
 	flags.BoolVar(&c.Hook, "hook", false, "give PROGRAM the whole set of shards, once for each change")
 	flags.StringVar(&c.Health, "health", "", "shell `command` that succeeds while the worker is healthy")
 	flags.StringVar(&c.Load, "load", "", "shell `command` that prints lines \"SHARD METRIC VALUE\"")
+	flags.StringVar(&c.Prepare, "prepare", "", "shell `command` that loads a shard while its previous owner still works")
 	flags.StringVar(&c.Worker.Address, "advertise", "", "`address` at which clients reach this worker")
 	flags.StringVar(&c.Worker.Zone, "zone", "", "`zone` of this worker")
 	flags.StringArrayVar(&tags, "tag", nil, "a tag of this worker, as `key=value`; repeatable")
 	flags.Uint64Var(&c.Worker.Capacity, "capacity", 100, "`weight` of this worker")
 	flags.BoolVar(&c.Worker.Keep, "keep", false, "go on working while no node answers; gives up exclusivity")
 	flags.DurationVar(&c.Worker.Linger, "linger", 0, "work on for this `time` after a handoff; gives up exclusivity")
-	flags.DurationVar(&c.Worker.LeaveTimeout, "leave-timeout", 20*time.Second, "`time` for handoffs after a signal")
+	flags.DurationVar(&c.Worker.LeaveTimeout, "leave-timeout", 0,
+		"`time` for handoffs after a signal (default 20s, or 6m with --prepare)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		usage := command.UsageOf(cmd)
 		c.Worker.Type, c.Program = sharding.TypeName(args[0]), args[1:]
@@ -79,6 +82,9 @@ newer process has taken the worker's name.`,
 		}
 		if c.Worker.Capacity == 0 {
 			return usage("--capacity is 0: want at least 1")
+		}
+		if c.Hook && c.Prepare != "" {
+			return usage("a hook cannot prepare shards: leave out --hook or --prepare")
 		}
 		host, _ := os.Hostname() // an empty name is refused below
 		c.Worker.Name = cmp.Or(c.Worker.Name, os.Getenv("DROVER_WORKER"), host)

@@ -100,6 +100,8 @@ func (h *Holder) Lease(g workerapi.Grant, now sharding.Instant) (Lease, bool) {
 var (
 	// LeaseOf returns the lease of a *worker.Shard, and reports whether that is held.
 	LeaseOf func(shard any) (Lease, bool)
+	// StartOf returns the number of shards, the name and the data with which a *worker.Shard has started.
+	StartOf func(shard any) Start
 	// ForgetLoad makes a *worker.Worker report no load until the next SetLoad.
 	ForgetLoad func(worker any)
 )

@@ -11,12 +11,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
 	"github.com/droverhq/drover/internal/worker/supervisor"
-	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/worker"
 )
 
@@ -80,7 +80,7 @@ func (w *wrapper) reportLoad(ctx context.Context, member *worker.Worker) {
 		output, err := w.check(w.Load, shards)
 		var values map[figure]float64
 		if err == nil {
-			values, metrics, err = parseLoad(output, metrics)
+			values, metrics, err = parseLoad(output, metrics, isNamed(shards[0]))
 		}
 		if err != nil {
 			holder.ForgetLoad(member)
@@ -93,7 +93,7 @@ func (w *wrapper) reportLoad(ctx context.Context, member *worker.Worker) {
 		logged = ""
 		for _, s := range shards {
 			for _, metric := range metrics {
-				s.SetLoad(metric, values[figure{s.ID(), metric}])
+				s.SetLoad(metric, values[figure{s.Name(), metric}])
 			}
 		}
 	}
@@ -101,25 +101,37 @@ func (w *wrapper) reportLoad(ctx context.Context, member *worker.Worker) {
 
 // figure names one value of a load.
 type figure struct {
-	shard  sharding.ShardID
+	shard  string // its name
 	metric string
 }
 
-// parseLoad adds up the lines "SHARD METRIC VALUE", and appends new metrics to the known ones.
-func parseLoad(output []byte, metrics []string) (map[figure]float64, []string, error) {
+// cutLastWord splits off the last word of a text that has no surrounding space.
+func cutLastWord(text string) (rest, word string) {
+	rest = strings.TrimRightFunc(text, func(r rune) bool { return !unicode.IsSpace(r) })
+	return strings.TrimSpace(rest), text[len(rest):]
+}
+
+// parseLoad adds up the lines "SHARD METRIC VALUE", and appends new metrics to the known ones. If the type is named,
+// SHARD is a name, which may have spaces.
+func parseLoad(output []byte, metrics []string, named bool) (map[figure]float64, []string, error) {
 	values := map[figure]float64{}
 	for line := range strings.Lines(strings.TrimPrefix(string(output), "\uFEFF")) {
-		words := strings.Fields(line)
-		if len(words) == 0 {
+		rest, last := cutLastWord(strings.TrimSpace(line))
+		if last == "" {
 			continue
 		}
-		words = append(words, "", "")
-		shard, badShard := strconv.ParseUint(words[0], 10, 32)
-		value, badValue := strconv.ParseFloat(words[2], 64)
-		f := figure{sharding.ShardID(shard), words[1]}
+		var f figure
+		var badShard error
+		f.shard, f.metric = cutLastWord(rest)
+		if !named {
+			var id uint64
+			id, badShard = strconv.ParseUint(f.shard, 10, 32)
+			f.shard = strconv.FormatUint(id, 10)
+		}
+		value, badValue := strconv.ParseFloat(last, 64)
 		values[f] += value
 		inRange := value >= 0 && values[f] <= workerapi.MaxLoad // false for NaN
-		if len(words) != 5 || badShard != nil || badValue != nil || !inRange {
+		if f.shard == "" || badShard != nil || badValue != nil || !inRange {
 			return nil, nil, fmt.Errorf(`it has printed %.80q: want a shard, a metric and a value from 0 to %d, `+
 				`such as "7 cost 2.5"`, strings.TrimSpace(line), uint32(workerapi.MaxLoad))
 		}

@@ -207,10 +207,16 @@ func (h *hook) program(shards []*worker.Shard) supervisor.Program {
 	return supervisor.Program{Command: h.Program, Env: h.env(h.count), Input: listOf(shards), Serial: true}
 }
 
+func isNamed(s *worker.Shard) bool { return holder.StartOf(s).Name != "" }
+
 // listOf returns the input of a hook or a load command.
 func listOf(shards []*worker.Shard) (list []byte) {
 	for _, s := range shards {
-		list = fmt.Appendln(list, s.ID(), s.Epoch())
+		if isNamed(s) {
+			list = fmt.Appendf(list, "%s\t%d\t%s\n", s.Name(), s.Epoch(), s.Data())
+		} else {
+			list = fmt.Appendln(list, s.ID(), s.Epoch())
+		}
 	}
 	return list
 }

@@ -23,6 +23,9 @@ import (
 // signalSkew is how long after a program the wrapper may notice a signal that both have got.
 const signalSkew = 250 * time.Millisecond
 
+// prepareGrace is the time from SIGTERM to SIGKILL for a prepare command.
+const prepareGrace = 3 * time.Second
+
 // Config describes a wrapper.
 type Config struct {
 	Worker     worker.Config // without callbacks, and with a Logger
@@ -30,6 +33,7 @@ type Config struct {
 	Hook       bool          // the program gets the whole set, and exits
 	Health     string        // a shell command, or empty
 	Load       string        // likewise
+	Prepare    string        // likewise
 	Supervisor []string      // a command that calls supervisor.Serve
 }
 
@@ -54,7 +58,7 @@ func Run(leave, abort context.Context, c Config) (err error) {
 	if c.Hook {
 		c.Worker.OnChange = hook.onChange
 	} else {
-		c.Worker.Handle = w.runChild
+		c.Worker.Handle, c.Worker.Prepare = w.runChild, c.Prepare != ""
 	}
 	if c.Hook || c.Health != "" {
 		c.Worker.Health = func(context.Context) error {
@@ -128,13 +132,44 @@ func (w *wrapper) track(working bool, shards ...*worker.Shard) {
 	}
 }
 
+// prepare runs the prepare command, and then takes the shard. The command holds nothing, so no lease limits it.
+func (w *wrapper) prepare(ctx context.Context, shard *worker.Shard, env []string) error {
+	job := w.supervisor.Run(supervisor.Program{Command: []string{"/bin/sh", "-c", w.Prepare}, Env: env},
+		supervisor.Times{Term: holder.Never, Kill: holder.Never})
+	select {
+	case result := <-job.Done:
+		if result.Failure == "" {
+			return shard.Take(ctx)
+		}
+		stopping := w.awaitStop()
+		if !stopping {
+			return fmt.Errorf("the prepare command has failed: %s", result.Failure)
+		}
+		<-ctx.Done() // the signal may have ended it, so that is no failure
+		return ctx.Err()
+	case <-ctx.Done():
+		job.Set(supervisor.Times{Kill: sys.Now().Add(prepareGrace)})
+		<-job.Done
+		return ctx.Err()
+	}
+}
+
 // runChild runs the program for one shard. It returns only when all of its processes have ended.
 func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
+	env := append(w.env(holder.StartOf(shard).Shards), fmt.Sprint("DROVER_SHARD=", shard.ID()),
+		"DROVER_NAME="+shard.Name(), "DROVER_DATA="+string(shard.Data()))
+	if w.Prepare != "" {
+		err := w.prepare(ctx, shard, env)
+		if err != nil {
+			return err
+		}
+		shard.Ready()
+	}
 	w.track(true, shard)
 	defer w.track(false, shard)
 	l := lease{shard: shard}
 	times := l.renew()
-	env := append(w.env(l.Shards), fmt.Sprint("DROVER_SHARD=", shard.ID()), fmt.Sprint("DROVER_EPOCH=", shard.Epoch()))
+	env = append(env, fmt.Sprint("DROVER_EPOCH=", shard.Epoch()))
 	job := w.supervisor.Run(supervisor.Program{Command: w.Program, Env: env}, times)
 	for stop := ctx.Done(); ; {
 		select {
@@ -193,7 +228,7 @@ func (w *wrapper) retryIfStopping(run func() error) error {
 // warn logs what may happen to all shards at once.
 func (w *wrapper) warn(message string, shard *worker.Shard) {
 	if ok, hidden := w.warnings.Pass(message); ok {
-		w.log.Warn(message, "shard", shard.ID(), "hidden", hidden)
+		w.log.Warn(message, "shard", shard.Name(), "hidden", hidden)
 	}
 }
 
