@@ -28,6 +28,7 @@ type conformanceCase struct {
 	Name    string `json:"name"`
 	Options struct {
 		Keep           bool `json:"keep"`
+		Prepare        bool `json:"prepare"`
 		LingerMS       int  `json:"linger_ms"`
 		LeaveTimeoutMS int  `json:"leave_timeout_ms"`
 	} `json:"options"`
@@ -50,6 +51,9 @@ type step struct {
 
 	Held    []workerapi.Grant `json:"held"`
 	Working []workerapi.Grant `json:"working"`
+	Shards  [][]any           `json:"shards"`
+	Starts  int               `json:"starts"`
+	Take    string            `json:"take"`
 
 	Do    string           `json:"do"`
 	Shard sharding.ShardID `json:"shard"`
@@ -62,7 +66,10 @@ type step struct {
 type pattern map[string]any
 
 func (p pattern) matches(call workerapi.Call) bool {
-	fields := map[string]any{"running": []any{}, "busy": []any{}, "failed": []any{}, "unhealthy": "", "state": ""}
+	fields := map[string]any{"unhealthy": "", "state": ""}
+	for _, list := range []string{"running", "busy", "failed", "preparing", "prepared"} {
+		fields[list] = []any{}
+	}
 	text, _ := json.Marshal(call)
 	json.Unmarshal(text, &fields)
 	for key, want := range p {
@@ -108,17 +115,22 @@ type handler struct {
 	result  chan error
 	blocked sync.WaitGroup
 	unblock func()
+	take    atomic.Value // "waiting", "granted" or "refused"
 }
 
 func (c conformanceCase) run(t *testing.T) {
 	r := &runner{t: t, cluster: newCluster(t)}
-	if c.Options.LingerMS == 0 {
-		r.cluster.onCall = r.checkAcknowledgements
+	r.cluster.onCall = func(call workerapi.Call) {
+		assert.True(t, call.Names)
+		assert.Equal(t, c.Options.Prepare, call.Prepares)
+		if c.Options.LingerMS == 0 {
+			r.checkAcknowledgements(call)
+		}
 	}
 	for k, s := range c.Steps {
 		if r.process == nil && s.Answer == nil && s.WaitStatus == 0 {
 			r.process = r.cluster.start(worker.Config{
-				Handle: r.handle, Health: r.health, Keep: c.Options.Keep,
+				Handle: r.handle, Health: r.health, Keep: c.Options.Keep, Prepare: c.Options.Prepare,
 				Linger: milliseconds(c.Options.LingerMS), LeaveTimeout: milliseconds(c.Options.LeaveTimeoutMS),
 			})
 			t.Cleanup(r.unblockAll)
@@ -211,9 +223,25 @@ func (r *runner) play(s step) {
 		if s.Working != nil {
 			require.ElementsMatch(r.t, s.Working, r.grants(isWorking), "working")
 		}
+	case s.Shards != nil:
+		r.checkShards(s)
+	case s.Take != "":
+		require.Equal(r.t, s.Take, r.latest(s.Shard).take.Load())
 	default:
 		r.do(s)
 	}
+}
+
+func (r *runner) checkShards(s step) {
+	var shards [][]any
+	for _, g := range r.grants(isWorking) {
+		shard := r.latest(sharding.ShardID(g.Shard())).shard
+		var data any
+		require.NoError(r.t, json.Unmarshal(shard.Data(), &data))
+		shards = append(shards, []any{float64(shard.ID()), shard.Name(), data})
+	}
+	require.ElementsMatch(r.t, s.Shards, shards)
+	require.Len(r.t, r.grants(func(*handler) bool { return true }), s.Starts)
 }
 
 func (r *runner) awaitCall(want pattern, within time.Duration) {
@@ -276,14 +304,29 @@ func (r *runner) do(s step) {
 		r.latest(s.Shard).result <- nil
 	case "load":
 		r.latest(s.Shard).shard.SetLoad("cost", s.Value)
+	case "take":
+		h := r.latest(s.Shard)
+		h.take.Store("waiting")
+		go func() {
+			err := h.shard.Take(h.ctx)
+			h.take.Store(map[error]string{nil: "granted", worker.ErrNotHeld: "refused"}[err])
+		}()
+	case "ready", "wait":
+		r.latest(s.Shard).shard.Ready()
 	case "sicken", "recover":
 		r.sick.Store(s.Do == "sicken")
 	case "acquire":
-		_, release, err := r.process.Acquire(s.Key)
+		shard, release, err := r.process.Acquire(s.Key)
 		require.Equal(r.t, s.Fails, errors.Is(err, worker.ErrNotHeld))
 		if err == nil {
 			r.release = release
+			require.True(r.t, shard.Contains(s.Key))
 		}
+	case "look up":
+		id, known := r.process.ShardOf(s.Key)
+		require.Equal(r.t, !s.Fails, known)
+		require.True(r.t, s.Fails || id == s.Shard)
+		require.Equal(r.t, !s.Fails, r.latest(s.Shard).shard.Contains(s.Key))
 	case "release":
 		r.release()
 	case "leave":

@@ -327,6 +327,7 @@ func TestNewRejectsBadConfigurations(t *testing.T) {
 		"token":      func(c *worker.Config) { c.Token = "secret\n" },
 		"zone":       func(c *worker.Config) { c.Zone = "\x1b" },
 		"Linger":     func(c *worker.Config) { c.Linger = -1 },
+		"Prepare":    func(c *worker.Config) { c.Prepare = true },
 		"choose one": func(c *worker.Config) {
 			c.Handle = func(context.Context, *worker.Shard) error { return nil }
 			c.OnChange = func(context.Context, []*worker.Shard) error { return nil }

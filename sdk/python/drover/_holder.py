@@ -4,6 +4,8 @@ It does no I/O and reads no clock. It follows docs/workers/protocol.md, whose sa
 internal/worker/holder, which gives the reasons for the constants. Times are in seconds.
 """
 
+import json
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
@@ -31,6 +33,16 @@ EXIT_TIMEOUT = 5.0  # for the last shards to end, and for the reply to the last 
 
 Grant = tuple[int, int]  # a shard and its epoch
 
+_STRING_OR_BRACKET = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{}]')
+
+
+class Description(NamedTuple):
+    name: str = ""  # empty unless the type is named
+    data: str = "null"  # JSON
+
+
+UNNAMED = Description()
+
 
 class Send(NamedTuple):
     """Posts a call. Like a Wait, it abandons the request in flight."""
@@ -54,18 +66,26 @@ class Start(NamedTuple):
 
     grant: Grant
     shards: int
+    description: Description
+    preparation: bool  # it is not held, and the grant is the present owner's
+
+
+class Promote(NamedTuple):
+    """Gives a grant to the preparation of its shard, loaded or not."""
+
+    grant: Grant
 
 
 class Stop(NamedTuple):
     grant: Grant
-    lost: bool  # without a handoff
+    lost: bool  # it was held, and had no handoff
 
 
 class Exit(NamedTuple):
     error: DroverError | None
 
 
-Command = Send | Wait | Start | Stop | Exit
+Command = Send | Wait | Start | Promote | Stop | Exit
 
 
 class Reply(NamedTuple):
@@ -76,6 +96,29 @@ class Reply(NamedTuple):
     lease_ms: int
     run: list[Grant]
     stop: list[Grant]
+    prepare: list[Grant]
+    named: bool
+    names: dict[Grant, Description]
+
+
+def decode_reply(text: str) -> Any:
+    """Parses JSON, but leaves an array or object that is a name's data as text, in a list of one.
+
+    Data that is nested too deeply for Python then fails only its own shard, and not every renewal.
+    """
+    parts, depth, done = list[str](), 0, 0
+    for token in _STRING_OR_BRACKET.finditer(text if '"names"' in text else ""):
+        if token[0] in "[{":
+            depth += 1
+            if depth == 4:
+                parts.append(text[done : token.start()])
+                done = token.start()
+        elif token[0] in "]}":
+            depth -= 1
+            if depth == 3:
+                parts.append(json.dumps([text[done : token.end()]]))
+                done = token.end()
+    return json.loads("".join(parts) + text[done:])
 
 
 def parse_reply(body: Any) -> Reply | None:
@@ -89,14 +132,21 @@ def parse_reply(body: Any) -> Reply | None:
     def grants(name: str) -> list[Grant]:
         return [(whole(shard, 0, MAX_SHARDS - 1), whole(epoch, 1, MAX_EPOCH)) for shard, epoch in body.get(name) or []]
 
+    def describe(name: Any, data: Any, *_: Any) -> Description:
+        if not name or not isinstance(name, str):
+            raise ValueError
+        return Description(name, data[0] if isinstance(data, list) else json.dumps(data))
+
     try:
         state, detail, lease = body["state"], str(body.get("detail") or ""), whole(body.get("lease_ms", 0), 0, 2**63)
         if not state or not isinstance(state, str):
             return None
         if not lease:
-            return Reply(state, detail, 0, 0, 0, [], [])  # rule 6
+            return Reply(state, detail, 0, 0, 0, [], [], [], False, {})  # rule 6
         revision, shards = whole(body.get("revision", 0), 0, 2**64 - 1), whole(body["shards"], 1, MAX_SHARDS)
-        return Reply(state, detail, revision, shards, lease, grants("run"), grants("stop"))
+        lists = grants("run"), grants("stop"), grants("prepare")
+        names = {(shard, epoch): describe(*rest) for shard, epoch, *rest in body.get("names") or []}
+        return Reply(state, detail, revision, shards, lease, *lists, bool(body.get("named")), names)
     except (LookupError, TypeError, ValueError):
         return None
 
@@ -105,9 +155,11 @@ def parse_reply(body: Any) -> Reply | None:
 class _Shard:
     """Only one epoch of a shard runs at a time. The fields after `phase` describe the last Start."""
 
-    wanted: Grant | None = None  # as the run list has it
+    wanted: Grant | None = None  # as run or else prepare has it
     # A shard that lingers runs although its stop has been acknowledged. One that restarts has ended early.
-    phase: Literal["idle", "starting", "running", "lingering", "stopping", "restarting"] = "idle"
+    phase: Literal["idle", "preparing", "prepared", "starting", "running", "lingering", "stopping", "restarting"] = (
+        "idle"
+    )
     grant: Grant = (0, 0)
     count: int = 0  # of the type's shards
     since: float = 0
@@ -115,6 +167,8 @@ class _Shard:
     backoff: float = 0  # the last wait before a restart
     lost: bool = False  # it has been unlisted or without a lease, so it is never held again
     acknowledged: bool = False  # it has lingered, so calls leave it out
+    description: Description = UNNAMED
+    preparation: bool = False  # it has not been promoted, so the grant is the present owner's
 
 
 class Holder:
@@ -123,8 +177,8 @@ class Holder:
     The methods named `on_*` are the events. A late step delays calls and stops, but never extends a hold.
     """
 
-    def __init__(self, nodes: int, home: int, keep: bool, linger: float, leave_timeout: float) -> None:
-        self._nodes, self._home = nodes, home
+    def __init__(self, nodes: int, home: int, keep: bool, linger: float, leave_timeout: float, prepare: bool) -> None:
+        self._nodes, self._home, self._prepare = nodes, home, prepare
         self._keep, self._linger, self._leave_timeout = keep, linger, leave_timeout
         self._now = -inf
         self._out: list[Command] = []
@@ -135,10 +189,13 @@ class Holder:
 
         # From the last reply with a lease.
         self.count = 0  # of the type's shards
+        self.named = False
         self.lease = 0.0
         self._seen = 0
         self._expiry = -inf
-        self._listed: dict[Grant | None, Literal["run", "stop"]] = {}
+        self._listed: dict[Grant | None, Literal["run", "stop", "prepare"]] = {}
+        self._owned = 0  # the grants in run and stop
+        self._descriptions: dict[Grant, Description] = {}  # of the grants that are listed or had not ended
         self._leased = False  # shards may run: the lease had not expired at the last step, or `keep` extends it
 
         self._shards: dict[int, _Shard] = {}  # those that are wanted or have not ended
@@ -197,7 +254,7 @@ class Holder:
         shard = self._shards.get(grant[0])
         if self.exited or not shard or shard.grant != grant or shard.phase in ("idle", "restarting") or shard.lost:
             return False
-        return now < shard.until if shard.acknowledged else self._covered(now)
+        return now < shard.until if shard.acknowledged else not shard.preparation and self._covered(now)
 
     def serving(self, grant: Grant, now: float) -> bool:
         """Reports whether a shard may take new work: it is held, has started, and need not stop."""
@@ -221,6 +278,13 @@ class Holder:
             self._quit_at = self._now + self._leave_timeout
             self._call_soon()
             self._check_lease()
+            self._reconcile_all()  # preparations end
+
+    def on_prepared(self, grant: Grant) -> None:
+        shard = self._shards.get(grant[0])
+        if shard and shard.grant == grant and shard.phase == "preparing":
+            shard.phase = "prepared"
+            self._call_soon()
 
     def on_started(self, grant: Grant) -> None:
         shard = self._shards.get(grant[0])
@@ -231,13 +295,16 @@ class Holder:
     def on_ended(self, grant: Grant, failure: str) -> None:
         """Nothing works on the shard any more. Unless it had to stop, it has failed or is started again."""
         shard = self._shards[grant[0]]
-        if shard.phase in ("stopping", "lingering"):
+        overtaken = shard.preparation and self._listed.get(grant) != "prepare"  # its grant then starts by itself
+        if shard.phase in ("stopping", "lingering") or overtaken:
             self._release(shard)
-        elif failure:
+        elif failure or shard.preparation:
             self._failed.add(grant)
-            self._failure = _clip(failure)
+            self._failure = _clip(failure or "the handler has returned before it took the shard")
             self._release(shard)
         else:
+            if self._prepare and shard.phase == "running":
+                self._call_soon()  # it is busy until it is ready again
             backoff = 0 if self._now - shard.since > MAX_RESTART else shard.backoff
             shard.backoff = min(max(2 * backoff, MIN_RESTART), MAX_RESTART)
             shard.phase, shard.until = "restarting", self._now + shard.backoff
@@ -330,15 +397,15 @@ class Holder:
             self._call_soon()
 
     def _check_exit(self) -> None:
-        if self.state == "replaced" and (self._denied or not self._listed):
+        if self.state == "replaced" and (self._denied or not self._owned):
             self._quit(Replaced("another process has taken this worker's name: give each process its own name"))
-        elif self._leaving and (not self._leased or not self._listed or self._now >= self._quit_at):
+        elif self._leaving and (not self._leased or not self._owned or self._now >= self._quit_at):
             self._quit(None)
         if not self._seq and self._quitting:
             self._farewell = 0  # nobody knows of this worker
         if self._now < self._exit_at and (self._farewell or self._active):
             return
-        if self._active:
+        if any(shard.phase != "idle" and not shard.preparation for shard in self._shards.values()):
             text = "some shards have not stopped in time: make their code return when it is told to stop"
             self._error = type(self._error)(f"{self._error}; {text}") if self._error else DroverError(text)
         self.exited = True
@@ -408,34 +475,46 @@ class Holder:
         self._node, self._return_at = (self._node + 1) % self._nodes, self._now + AWAY_TIME
 
     def _report(self) -> dict[str, Any]:
-        running, busy = list[Grant](), list[Grant]()
+        running, busy, preparing, prepared = list[Grant](), list[Grant](), list[Grant](), list[Grant]()
         spare = MAX_GRANTS - self._active - len(self._failed)
         for _, shard in sorted(self._shards.items()):
             if shard.phase == "idle":
                 continue
-            if not shard.acknowledged:
-                (running if shard.phase in ("running", "restarting") else busy).append(shard.grant)
+            if shard.phase in ("preparing", "prepared") and self._listed.get(shard.grant) == "prepare":
+                (preparing if shard.phase == "preparing" else prepared).append(shard.grant)
+                continue
+            unreported = shard.acknowledged or shard.preparation
+            if not unreported:
+                runs = shard.phase == "running" or (shard.phase == "restarting" and not self._prepare)
+                (running if runs else busy).append(shard.grant)
             wanted = self._startable(shard)
-            if wanted and (wanted != shard.grant or shard.acknowledged) and spare > 0:
-                busy.append(wanted)  # it starts once the old one has ended
+            if wanted and (wanted != shard.grant or unreported) and spare > 0:  # it starts once the old one has ended
+                (busy if self._listed[wanted] == "run" else preparing).append(wanted)
                 spare -= 1
         call = {
             "state": "gone" if self._quitting and not running and not busy else "leaving" * self._leaving,
             "running": running,
             "busy": busy,
+            "preparing": preparing,
+            "prepared": prepared,
+            "prepares": self._prepare,
             "failed": sorted(self._failed),
             "error": self._failed and self._failure,
             "unhealthy": self._unhealthy,
         }
-        return {"seen": self._seen} | {name: value for name, value in call.items() if value}
+        return {"seen": self._seen, "names": True} | {name: value for name, value in call.items() if value}
 
     # Shards.
 
     def _follow(self, reply: Reply) -> None:
         """Replaces the lists with those of a reply."""
         before, self._listed = self._listed, {}
+        self.named, self._owned = reply.named, len(reply.run) + len(reply.stop)
         for each in self._shards.values():
             each.wanted = None
+        for grant in reply.prepare if self._prepare else ():
+            self._listed[grant] = "prepare"
+            self._shards.setdefault(grant[0], _Shard()).wanted = grant
         for grant in reply.run:
             self._listed[grant] = "run"
             self._shards.setdefault(grant[0], _Shard()).wanted = grant
@@ -445,10 +524,29 @@ class Holder:
             if before.get(grant) != "stop" and (not shard or shard.grant != grant or shard.phase == "idle"):
                 self._call_soon()  # it is absent already, but that counts only in a call that has seen this reply
         self._failed.intersection_update(self._listed)
+        self._describe(reply.names)
         self._reconcile_all()
 
+    def _describe(self, names: dict[Grant, Description]) -> None:
+        """A reply describes the grants that its call has not listed, so a call leaves out those that are missing."""
+        needed = self._listed.keys() | {shard.grant for shard in self._shards.values() if shard.phase != "idle"}
+        self._descriptions = {grant: each for grant, each in (self._descriptions | names).items() if grant in needed}
+        if any(not self._is_described(grant) and self._is_wanted(grant) for grant in self._listed):
+            self._call_soon()
+
+    def _is_described(self, grant: Grant | None) -> bool:
+        return not self.named or grant in self._descriptions
+
+    def _is_wanted(self, grant: Grant | None) -> bool:
+        listed = self._listed.get(grant)
+        return (listed == "run" or (listed == "prepare" and self._may_prepare)) and grant not in self._failed
+
+    @property
+    def _may_prepare(self) -> bool:
+        return self._leased and not self._leaving and not self._quitting
+
     def _startable(self, shard: _Shard) -> Grant | None:
-        return shard.wanted if self._listed.get(shard.wanted) == "run" and shard.wanted not in self._failed else None
+        return shard.wanted if self._is_wanted(shard.wanted) and self._is_described(shard.wanted) else None
 
     def _reconcile_all(self) -> None:
         self._scan_at = inf
@@ -458,21 +556,43 @@ class Holder:
     def _reconcile(self, id: int) -> None:
         """Brings a shard in line with the lists, the lease and its timer."""
         shard = self._shards[id]
-        if shard.phase != "idle":
+        if shard.phase in ("preparing", "prepared"):
+            self._reconcile_preparation(shard)
+        elif shard.phase != "idle":
             self._reconcile_started(shard)
         if shard.phase == "idle":
             grant = self._startable(shard)
             if grant and self._leased and not self._quitting and self._active + len(self._failed) < MAX_GRANTS:
-                self._shards[id] = _Shard(grant, "starting", grant, self.count, self._now)
+                shard = self._shards[id] = _Shard(grant, "starting", grant, self.count, self._now)
+                shard.description = self._descriptions.get(grant, UNNAMED)
+                if self._listed[grant] == "prepare":
+                    shard.phase, shard.preparation = "preparing", True
                 self._active += 1
-                self._out.append(Start(grant, self.count))
-            elif self._listed.get(shard.wanted) != "run":
+                self._out.append(Start(grant, self.count, shard.description, shard.preparation))
+            elif not shard.wanted:
                 del self._shards[id]
         elif shard.phase == "restarting" and self._now >= shard.until:
-            shard.phase, shard.since = "running", self._now  # the leader never hears of the restart
-            self._out.append(Start(shard.grant, shard.count))
+            # The leader never hears of the restart, unless the shard has to load again.
+            shard.phase, shard.since = "starting" if self._prepare else "running", self._now
+            self._out.append(Start(shard.grant, shard.count, shard.description, False))
         elif shard.phase in ("restarting", "lingering"):
             self._scan_at = min(self._scan_at, max(shard.until, self._now + SCAN_INTERVAL))
+
+    def _reconcile_preparation(self, shard: _Shard) -> None:
+        """Promotes or stops a preparation once it is no longer listed."""
+        wanted = shard.wanted or (0, 0)
+        granted = self._listed.get(wanted) == "run" and wanted[1] > shard.grant[1] and wanted not in self._failed
+        if not self._may_prepare or shard.count != self.count:
+            self._stop(shard)
+        elif wanted == shard.grant and self._listed[wanted] == "prepare":
+            pass
+        elif granted and not self._is_described(wanted):
+            pass  # the next reply decides
+        elif granted and self._descriptions.get(wanted, UNNAMED) == shard.description:
+            shard.phase, shard.grant, shard.preparation, shard.since = "starting", wanted, False, self._now
+            self._out.append(Promote(wanted))
+        else:
+            self._stop(shard)
 
     def _reconcile_started(self, shard: _Shard) -> None:
         """Stops a shard if it must stop."""
@@ -495,7 +615,7 @@ class Holder:
 
     def _stop(self, shard: _Shard) -> None:
         shard.phase = "stopping"
-        self._out.append(Stop(shard.grant, shard.lost))
+        self._out.append(Stop(shard.grant, shard.lost and not shard.preparation))
 
     def _release(self, shard: _Shard) -> None:
         """The shard is no longer held, and only later calls can leave it out (rule 6)."""

@@ -24,8 +24,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, 
 from typing import Any, TypeVar
 
 from ._client import check_type, create_pool
-from ._holder import Command, Exit, Holder, Send, Start, Stop, Wait, parse_reply
-from ._http import CONNECT_TIMEOUT, Broken, Token, cluster_header
+from ._holder import Command, Exit, Holder, Promote, Send, Start, Stop, Wait, decode_reply, parse_reply
+from ._http import CONNECT_TIMEOUT, Broken, Token, _limit, cluster_header
 from ._routing import NO_RESPONSE, Result, error_of, problem
 from ._shard import Run, Shard, post, shard_of
 from .errors import DroverError, NotHeld, Rejected
@@ -38,6 +38,7 @@ ECHO_TIME = 1.0  # a signal repeated so soon counts as the first: a parent may p
 HEALTH_INTERVAL, HEALTH_TIMEOUT = 1.0, 5.0
 MIN_CHANGE_BACKOFF, MAX_CHANGE_BACKOFF = 0.1, 5.0
 MAX_METRICS, MAX_METRIC_NAME, MAX_LOAD = 4, 253, 2**32 - 2
+LEAVE_TIMEOUT, PREPARE_LEAVE_TIMEOUT = 20.0, 360.0
 DAY = 86400
 
 log = logging.getLogger("drover")
@@ -64,8 +65,12 @@ class Worker:
     Each may be a plain function, which gets a thread, or a coroutine function. A handler's coroutine is cancelled when
     its shard must stop.
 
+    `prepare` starts `handle` while the previous owner still works, so that it can load the shard. It must then call
+    `Shard.take` before it works on the shard.
+
     `keep` holds shards after the lease while no node answers, and `linger` for so many seconds after their handoff.
-    Both give up exclusivity. `leave_timeout` is how long a leaving worker waits for handoffs.
+    Both give up exclusivity. `leave_timeout` is how long a leaving worker waits for handoffs: 20 s, or 6 minutes with
+    `prepare`.
     """
 
     _user: asyncio.AbstractEventLoop
@@ -91,15 +96,20 @@ class Worker:
         capacity: int | None = None,
         keep: bool = False,
         linger: float = 0,
-        leave_timeout: float = 20,
+        leave_timeout: float | None = None,
+        prepare: bool = False,
     ) -> None:
+        if leave_timeout is None:
+            leave_timeout = PREPARE_LEAVE_TIMEOUT if prepare else LEAVE_TIMEOUT
         if handle and on_change:
             raise ValueError("give either handle or on_change")
+        if prepare and not handle:
+            raise ValueError("only handle can prepare a shard: give it, or leave out prepare")
         if not (0 <= linger <= DAY and 0 <= leave_timeout <= DAY):
             raise ValueError(f"linger and leave_timeout must be from 0 to {DAY} seconds")
         self._pool, self._nodes = create_pool(addresses, token, ca_file, tls)
         self._path, self._label = f"/workers/{check_type(type)}", f"worker {name} of {type}"
-        self._handle, self._on_change, self._health = handle, on_change, health
+        self._handle, self._on_change, self._health, self._prepare = handle, on_change, health, bool(prepare)
         # The node checks these, and `run` raises its error.
         identity = {"name": name, "address": address, "zone": zone, "tags": dict(tags or {}), "capacity": capacity}
         self._identity = json.loads(json.dumps(identity))
@@ -118,10 +128,12 @@ class Worker:
         self._detail = ""
 
         self._lock = threading.RLock()  # the garbage collector may release a shard in any thread
-        self._holder = Holder(len(self._nodes), random.randrange(len(self._nodes)), keep, linger, leave_timeout)
+        home = random.randrange(len(self._nodes))
+        self._holder = Holder(len(self._nodes), home, keep, linger, leave_timeout, self._prepare)
         self._stepped_at = math.inf  # until the first step
         self._wake_at = math.inf
         self._runs: dict[int, Run] = {}  # from their start until the holder knows of their end
+        self._by_name: dict[str, Run] = {}  # the latest of those with each name, without preparations
         self._draining: set[Run] = set()  # those that must stop, but are still acquired
         self._metrics: set[str] = set()
         self._warned_of_load = False
@@ -173,7 +185,13 @@ class Worker:
             post(self._io, self._step, self._holder.on_leave)
 
     def shard_of(self, key: str) -> int | None:
-        """Returns the shard of a key, or None until the cluster has told the worker the number of shards."""
+        """Returns the shard of a key, or None until the cluster has told the worker the number of shards.
+
+        For a named type, it returns None unless the worker has started the shard of that name.
+        """
+        if self._holder.named:
+            run = self._by_name.get(key)
+            return run.grant[0] if run else None
         count = self._holder.count
         return shard_of(key, count) if count else None
 
@@ -182,6 +200,7 @@ class Worker:
         """Holds the shard of a key for one request, or raises NotHeld. It never blocks.
 
         A handoff waits for the end of the block, and only then stops the handler. The end of the lease does not wait.
+        For a named type, the key is the name.
         """
         self._check_process()
         with self._lock:
@@ -210,7 +229,28 @@ class Worker:
     def _held(self, run: Run) -> bool:
         self._check_process()
         with self._lock:
-            return self._runs.get(run.grant[0]) is run and self._holder.held(run.grant, _clock())
+            return run.taken and self._runs.get(run.grant[0]) is run and self._holder.held(run.grant, _clock())
+
+    def _offer(self, run: Run) -> None:
+        """Notes that a shard has loaded."""
+        self._check_process()
+        with self._lock:
+            if not run.decided.is_set():
+                self._step(self._holder.on_prepared, run.grant)
+
+    def _take(self, run: Run) -> bool:
+        with self._lock:
+            if not run.taken:
+                self._step()  # it stops the shard if the lease has expired
+                run.taken = not run.for_requests.stopping
+            return run.taken
+
+    def _ready(self, run: Run) -> None:
+        self._check_process()
+        with self._lock:
+            if run.taken and not run.for_requests.stopping:
+                run.ready = True
+                self._step(self._holder.on_started, run.grant)
 
     def _set_load(self, run: Run, metric: str, value: float) -> None:
         self._check_process()
@@ -266,13 +306,21 @@ class Worker:
                 post(self._io, self._replace_request, self._call, command)
             case Wait():
                 post(self._io, self._replace_request, self._wait, command)
-            case Start(grant, count):
-                run = self._runs[grant[0]] = Run(self, grant, count)
+            case Start(grant):
+                run = self._runs[grant[0]] = Run(self, command, taken=not self._prepare)
+                if not command.preparation:
+                    self._execute(Promote(grant), now)
                 if self._on_change:
                     post(self._user, self._changed.set)
                 else:
                     post(self._user, self._start_handler, run)
-                    return self._holder.step(now, self._holder.on_started, grant)
+                    return [] if self._prepare else self._holder.step(now, self._holder.on_started, grant)
+            case Promote(grant):
+                run = self._runs[grant[0]]
+                run.grant = grant
+                run.for_callbacks._wake()
+                if run.description.name:
+                    self._by_name[run.description.name] = run
             case Stop(grant) if grant[0] in self._runs:  # unless its end is the event of this step
                 self._runs[grant[0]].for_requests._stop()
                 self._draining.add(self._runs[grant[0]])
@@ -305,6 +353,8 @@ class Worker:
         with self._lock:
             if run.finished and not run.acquired and self._runs.get(run.grant[0]) is run:
                 del self._runs[run.grant[0]]
+                if self._by_name.get(run.description.name) is run:  # a deleted name may be back under another number
+                    del self._by_name[run.description.name]
                 self._step(self._holder.on_ended, run.grant, run.failure)
             else:
                 self._step()
@@ -385,7 +435,13 @@ class Worker:
             async with self._pool.exchange(
                 address, connection, path, headers, body, self._io.time() + DAY
             ) as response:
-                return await response.result(), response.cluster()
+                if response.status != 200:
+                    return await response.result(), response.cluster()
+                text = bytearray()
+                async for chunk in response.chunks():
+                    text += chunk
+                    _limit(len(text))
+                return Result(200, decode_reply(text.decode())), response.cluster()
         except Broken as error:
             return error.result, ""
         except Exception as error:
@@ -449,11 +505,13 @@ class Worker:
         async def handle() -> str:
             shard = run.for_callbacks
             try:
-                await (self._invoke(f"shard-{shard.id}", self._handle, shard) if self._handle else shard.wait_async())
+                await (
+                    self._invoke(f"shard-{shard.name}", self._handle, shard) if self._handle else shard.wait_async()
+                )
             except BaseException as error:
                 if isinstance(error, asyncio.CancelledError) and (run.told or self._sentinel.cancelling()):
                     raise
-                log.exception("%s: the handler of shard %d has failed", self._label, shard.id)
+                log.exception("%s: the handler of shard %s has failed", self._label, shard.name)
                 return _describe(error)
             return ""
 

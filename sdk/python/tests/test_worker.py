@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 import unittest
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -28,6 +29,7 @@ class Node(ThreadingHTTPServer):
         self.calls: list[dict[str, Any]] = []
         self.maps: list[dict[str, Any]] = []
         self.fetches = 0
+        self.lists: Callable[[dict[str, Any]], dict[str, Any]] = lambda _: {"run": [[0, 7]]}
         threading.Thread(target=self.serve_forever, args=(0.005,)).start()
         test.addCleanup(self.server_close)
         test.addCleanup(self.shutdown)
@@ -51,7 +53,7 @@ class _Handler(BaseHTTPRequestHandler):
         call = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.calls.append(call)
         held = call.get("running", []) + call.get("busy", [])
-        lists = {"stop": held} if "state" in call else {"run": [[0, 7]]}
+        lists = {"stop": held} if "state" in call else self.server.lists(call)
         reply = {"state": "up", "revision": 1, "shards": 1, "lease_ms": self.server.lease_ms, **lists}
         self.respond(self.server.status, reply)
 

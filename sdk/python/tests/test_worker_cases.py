@@ -16,6 +16,7 @@ from drover import NotHeld, Replaced, Shard, Worker
 from .support import shared_file
 
 NODES = ["n1.invalid:80", "n2.invalid:80", "n3.invalid:80"]
+LISTS = ["running", "busy", "failed", "preparing", "prepared"]
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
@@ -67,6 +68,7 @@ class Handler:
         self.shard, self.working = shard, True
         self.result, self.unblocked = asyncio.Future[None](), asyncio.Event()
         self.unblocked.set()
+        self.take: asyncio.Task[bool] | None = None
 
 
 class Case:
@@ -81,7 +83,7 @@ class Case:
         self.changed, self.acquired = asyncio.Event(), contextlib.ExitStack()
         self.wait_status, self.cursor, self.spent, self.node, self.sick = 0, 0, 0.0, "", False
         self.running: asyncio.Task[None] | None = None
-        self.lingers = bool(options.get("linger"))
+        self.lingers, self.prepares = bool(options.get("linger")), options.get("prepare", False)
         callbacks = {"health": self.health} | ({} if "on_change" in options else {"handle": self.handle})
         self.worker = Worker(NODES, "poller", "w1", token="secret", **callbacks | options)
         self.worker._pool.connect = self.connect
@@ -97,11 +99,12 @@ class Case:
 
     async def call(self, node: str, head: str, call: dict[str, Any]) -> dict[str, Any]:
         test = self.test
-        call = {"running": [], "busy": [], "failed": [], "unhealthy": "", "state": ""} | call
-        listed = call["running"] + call["busy"]
+        call = {name: [] for name in LISTS} | {"unhealthy": "", "state": ""} | call
+        listed, everything = call["running"] + call["busy"], [tuple(grant) for name in LISTS for grant in call[name]]
+        test.assertEqual((call["names"], call.get("prepares", False)), (True, self.prepares))
         test.assertTrue(head.startswith("POST /workers/poller "))
         test.assertRegex(call["id"], r"^[\w-]{16,64}$")
-        test.assertEqual(len({tuple(grant) for grant in listed + call["failed"]}), len(listed + call["failed"]))
+        test.assertEqual(len(set(everything)), len(everything))
         test.assertTrue(all(len(values) == len(call["running"]) for values in call["load"].values()))
         test.assertFalse(call["state"] == "gone" and listed)
         test.assertTrue(not call["seen"] or "\r\nDrover-Cluster: Ours" in head)
@@ -150,6 +153,9 @@ class Case:
     def grants(self, meets: Callable[[Handler], bool]) -> list[list[int]]:
         return sorted([each.shard.id, each.shard.epoch] for each in self.handlers if meets(each))
 
+    def latest(self, id: int) -> Handler:
+        return [each for each in self.handlers if each.shard.id == id][-1]
+
     async def play(self, *steps: dict[str, Any]) -> None:
         for step in steps:
             if not self.running and "answer" not in step and "wait_status" not in step:
@@ -190,12 +196,28 @@ class Case:
                 test.assertEqual(self.grants(lambda handler: handler.shard.held), held)
                 if "working" in step:
                     test.assertEqual(self.grants(lambda handler: handler.working), step["working"])
+            case {"shards": shards, "starts": starts}:
+                working = [each.shard for each in self.handlers if each.working]
+                test.assertEqual(sorted([each.id, each.name, each.data] for each in working), shards)
+                test.assertEqual(len(self.handlers), starts)
+            case {"take": outcome, "shard": id}:
+                take = self.latest(id).take
+                test.assertEqual("waiting" if not take.done() else "granted" if take.result() else "refused", outcome)
+            case {"do": "take", "shard": id}:
+                self.latest(id).take = asyncio.create_task(self.latest(id).shard.take_async())
+            case {"do": "ready", "shard": id}:
+                self.latest(id).shard.ready()
+            case {"do": "wait", "shard": id}:
+                test.assertTrue(await self.latest(id).shard.wait_async(0))
+            case {"do": "look up", "key": key, "shard": id}:
+                found = self.worker.shard_of(key), self.latest(id).shard.contains(key)
+                test.assertEqual(found, (None, False) if step.get("fails") else (id, True))
             case {"exit": how}:
                 await asyncio.wait([self.running])
                 error = self.running.exception()
                 test.assertEqual("replaced" if isinstance(error, Replaced) else "error" if error else "left", how)
             case {"do": "block" | "unblock" | "fail" | "return" | "load" as action, "shard": id}:
-                handler = [each for each in self.handlers if each.shard.id == id][-1]
+                handler = self.latest(id)
                 {
                     "block": handler.unblocked.clear,
                     "unblock": handler.unblocked.set,
@@ -207,7 +229,7 @@ class Case:
                 self.sick = action == "sicken"
             case {"do": "acquire", "key": key}:
                 with test.assertRaises(NotHeld) if step.get("fails") else contextlib.nullcontext():
-                    self.acquired.enter_context(self.worker.acquire(key))
+                    test.assertTrue(self.acquired.enter_context(self.worker.acquire(key)).contains(key))
             case {"do": "release"}:
                 self.acquired.close()
             case {"do": "leave"}:
@@ -297,6 +319,32 @@ class WorkerCasesTest(unittest.TestCase):
             await case.play({"call": {"running": [], "busy": []}})
 
         run_case(self, story)
+
+    def test_data_is_exact_and_private_and_costs_no_lease_however_deep(self) -> None:
+        head = '{"state":"up","revision":5,"shards":100000,"lease_ms":10000,"named":true,"run":[[1,9],[2,9],[3,9]]'
+        names = f'[1,9,"a",{{"n":[{2**70 + 1},0.1]}}],[2,9,"]",{"[" * 2048}{"]" * 2048}],[3,9,"c",{2**70 + 1}]'
+
+        async def story(case: Case) -> None:
+            await case.play({"answer": [{"body": f'{head},"names":[{names}]}}'}]}, {"sleep_ms": 100})
+            self.assertEqual(case.latest(3).shard.data, 2**70 + 1)
+            case.latest(1).shard.data.clear()
+            await case.play({"do": "return", "shard": 1}, {"sleep_ms": 200}, {"held": [[1, 9], [2, 9], [3, 9]]})
+            self.assertEqual(case.latest(1).shard.data, {"n": [2**70 + 1, 0.1]})
+
+        run_case(self, story)
+
+    def test_a_handler_that_prepares_cannot_wait_before_it_takes(self) -> None:
+        async def story(case: Case) -> None:
+            await case.play(lease(5, prepare=[[1, 12]]), {"sleep_ms": 100})
+            shard = case.handlers[0].shard
+            self.assertRaises(RuntimeError, shard.wait, 0)
+            self.assertRaises(RuntimeError, shard.take)
+            self.assertFalse(shard.stopping)
+            await case.play(lease(6), {"sleep_ms": 100})
+            self.assertTrue(shard.stopping)
+
+        run_case(self, story, prepare=True)
+        self.assertRaises(ValueError, Worker, NODES, "poller", "w1", on_change=print, prepare=True)
 
     def test_bad_loads_are_ignored(self) -> None:
         async def story(case: Case) -> None:

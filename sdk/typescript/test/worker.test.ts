@@ -2,10 +2,21 @@
 
 import assert from "node:assert/strict";
 import dns from "node:dns";
-import type { ServerResponse } from "node:http";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer, type Server, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { BadRequestError, defineService, NotDoneError, serve, Worker } from "../src/index.ts";
+import {
+  BadRequestError,
+  defineService,
+  NotDoneError,
+  NotHeldError,
+  type Shard,
+  serve,
+  Worker,
+} from "../src/index.ts";
 import { connect, MockNode, problem, reply, type Seen } from "./mock.ts";
 
 /** Grants shard 0, and takes it back from a worker that leaves. */
@@ -38,6 +49,29 @@ test("SIGTERM hands off the shards", async (t) => {
 async function until(condition: () => unknown): Promise<void> {
   for (const deadline = Date.now() + 20_000; !condition(); await sleep(10)) assert.ok(Date.now() < deadline);
 }
+
+test("the manual's server behind the router", async (t) => {
+  const name = "a+b /é%41";
+  const lists = { named: true, run: [[0, 7]], names: [[0, 7, name, null]] };
+  const node = await MockNode.start(t, reply({ state: "up", shards: 100_000, lease_ms: 60_000, ...lists }));
+  const w = new Worker({ addresses: node.address, type: "cache", name: "w1", signals: false, leaveTimeout: 0 });
+  const running = w.run();
+  const [, code] = /```ts\n(const server.*?)```/s.exec(readFileSync("../../docs/workers/libraries.md", "utf8")) ?? [];
+  const given = { w, createServer, NotHeldError, lookUp: (shard: Shard, key: string) => `${shard.epoch} ${key}` };
+  const server: Server = new Function(...Object.keys(given), `${code}; return server`)(...Object.values(given));
+  t.after(() => server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  await until(() => w.shardOf(name) === 0);
+  const get = (key: string) =>
+    fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/k`, { headers: { "Drover-Key": key } });
+  try {
+    assert.equal(await (await get("a+b%20%2F%C3%A9%2541")).text(), `7 ${name}`);
+    assert.equal((await get("other")).status, 421);
+  } finally {
+    w.leave();
+    await running;
+  }
+});
 
 test("a server in the same process does not cut a handoff short", async (t) => {
   const node = await MockNode.start(t, leader(60_000));

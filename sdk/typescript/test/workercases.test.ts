@@ -11,11 +11,12 @@ import { NotHeldError, ReplacedError, type Shard, Worker, type WorkerOptions } f
 
 const NODES = ["n1.invalid", "n2.invalid", "n3.invalid"];
 
-type Call = Record<"running" | "busy" | "failed", number[][]> &
+type Call = Record<"running" | "busy" | "failed" | "preparing" | "prepared", number[][]> &
+  Record<"names" | "prepares", boolean> &
   Record<"id" | "state" | "error" | "unhealthy", string> & { seen: number; load: Record<string, number[]> };
 
 interface Answer {
-  reply?: { revision?: number; run?: number[][]; stop?: number[][] };
+  reply?: { revision?: number; run?: number[][]; stop?: number[][]; prepare?: number[][] };
   status?: number;
   body?: string;
   hang?: boolean;
@@ -36,6 +37,9 @@ interface Step {
   max_calls?: number;
   held?: number[][];
   working?: number[][];
+  shards?: unknown[][];
+  starts?: number;
+  take?: string;
   do?: string;
   shard?: number;
   value?: number;
@@ -46,6 +50,7 @@ interface Step {
 interface Handler {
   shard: Shard;
   blocked: boolean;
+  take?: string;
   end(error?: Error): void;
 }
 
@@ -63,6 +68,7 @@ class Runner {
   readonly #calls: Call[] = [];
   readonly #overrides = new Map<string, Answer>();
   readonly #lingers: boolean;
+  readonly #prepares: boolean;
   #answers: Answer[] = [{ hang: true }];
   #waitStatus = 0;
   #pollWait = () => {};
@@ -90,6 +96,7 @@ class Runner {
     replace(globalThis, "clearTimeout", (timer: never) => this.#timers.delete(timer));
     replace(http, "request", (request: http.RequestOptions) => this.#request(request));
     this.#lingers = Boolean(options.linger);
+    this.#prepares = Boolean(options.prepare);
     this.worker = new Worker({
       ...{ addresses: NODES, token: "secret", type: "poller", name: "w1", signals: false },
       log: (line) => this.lines.push(line),
@@ -105,6 +112,10 @@ class Runner {
       this.handlers.push(handler);
       shard.signal.addEventListener("abort", () => handler.blocked || resolve());
     });
+  }
+
+  latest(id: number | undefined): Handler {
+    return this.handlers.filter(({ shard }) => shard.id === id).at(-1) ?? assert.fail("no handler");
   }
 
   #grants(meets: (shard: Shard) => boolean): number[][] {
@@ -143,7 +154,9 @@ class Runner {
     const last = this.#calls.at(-1) ?? call;
     assert.match(call.id, /^[\w-]{16,64}$/);
     assert.equal(call.id, last.id);
-    assert.equal(new Set([...listed, ...call.failed.map(String)]).size, listed.length + call.failed.length);
+    const everything = [...listed, ...call.failed, ...call.preparing, ...call.prepared].map(String);
+    assert.equal(new Set(everything).size, everything.length);
+    assert.deepEqual([call.names, call.prepares], [true, this.#prepares]);
     assert.ok(Object.values(call.load).every((values) => values.length === call.running.length));
     assert.ok(call.state === "gone" ? listed.length === 0 : last.state !== "gone", "gone is final");
     const held = this.#lingers ? [] : this.#grants((shard) => shard.held);
@@ -229,14 +242,28 @@ class Runner {
     } else if (step.held) {
       const [held, working] = [this.#grants((shard) => shard.held), this.#grants((shard) => !shard.signal.aborted)];
       assert.deepEqual([held, working], [step.held, step.working ?? working], where);
+    } else if (step.shards) {
+      const working = this.handlers.map(({ shard }) => shard).filter(({ signal }) => !signal.aborted);
+      const shards = working.sort((a, b) => a.id - b.id).map(({ id, name, data }) => [id, name, data]);
+      assert.deepEqual([shards, this.handlers.length], [step.shards, step.starts], where);
+    } else if (step.take) {
+      assert.equal(this.latest(step.shard).take, step.take, where);
     } else {
       await this.#do(step);
     }
   }
 
   async #do({ do: action, shard, value = 0, key = "", fails }: Step): Promise<void> {
-    const handler = () => this.handlers.filter((each) => each.shard.id === shard).at(-1) ?? assert.fail("no handler");
-    if (action === "block") handler().blocked = true;
+    const handler = () => this.latest(shard);
+    if (action === "take") {
+      const taker = Object.assign(handler(), { take: "waiting" });
+      void taker.shard.take().then((taken) => Object.assign(taker, { take: taken ? "granted" : "refused" }));
+    } else if (action === "look up") {
+      const found = [this.worker.shardOf(key), handler().shard.contains(key)];
+      assert.deepEqual(found, fails ? [undefined, false] : [shard, true]);
+    } else if (action === "ready") handler().shard.ready();
+    else if (action === "wait") void handler().shard.wait(0);
+    else if (action === "block") handler().blocked = true;
     else if (action === "unblock" || action === "return") handler().end();
     else if (action === "fail") handler().end(new Error("broken"));
     else if (action === "load") handler().shard.setLoad("cost", value);
@@ -249,14 +276,14 @@ class Runner {
       const request = new Promise<void>((resolve) => {
         this.#release = resolve;
       });
-      void this.worker.acquire(key, () => request); // a rejection fails the test
+      void this.worker.acquire(key, (held) => (held.contains(key) ? request : assert.fail())); // a rejection fails the test
     }
   }
 }
 
 for (const { name, options = {}, steps } of JSON.parse(readFileSync("../conformance/workers/cases.json", "utf8"))) {
-  const { keep, linger_ms: linger, leave_timeout_ms: leaveTimeout } = options;
-  test(name, (t) => new Runner(t, { keep, linger, leaveTimeout }).play(...steps));
+  const { keep, prepare, linger_ms: linger, leave_timeout_ms: leaveTimeout } = options;
+  test(name, (t) => new Runner(t, { keep, prepare, linger, leaveTimeout }).play(...steps));
 }
 
 const grants = (epoch: number, ...ids: number[]) => ids.map((id) => [id, epoch]);
@@ -304,6 +331,25 @@ test("a request is told to stop before the handler", async (t) => {
     assert.deepEqual([await waited, shard.held, signal.aborted], [false, true, false]);
   });
   await runner.play({ call: { running: [], busy: [] } });
+});
+
+test("data is exact and private, and costs no lease however deep", async (t) => {
+  const large = 2n ** 70n + 1n;
+  const head = '"state":"up","revision":5,"shards":100000,"lease_ms":10000,"named":true,"run":[[1,9],[2,9],[3,9]]';
+  const names = `[1,9,"a",{"n":[${large},0.1]}],[2,9,"]",${"[".repeat(2048)}${"]".repeat(2048)}],[3,9,"c",${large}]`;
+  const runner = new Runner(t, {});
+  await runner.play({ answer: [{ body: `{${head},"names":[${names}]}` }] }, { sleep_ms: 100 });
+  assert.equal(runner.latest(3).shard.data, large);
+  Object.assign(runner.latest(1).shard.data as object, { n: 0 });
+  await runner.play({ do: "return", shard: 1 }, { sleep_ms: 200 }, { held: grants(9, 1, 2, 3) });
+  assert.deepEqual(runner.latest(1).shard.data, { n: [large, 0.1] });
+});
+
+test("a handler that prepares cannot wait before it takes", async (t) => {
+  const runner = new Runner(t, { prepare: true });
+  await runner.play({ answer: [{ reply: { revision: 5, prepare: grants(12, 1) } }] }, { sleep_ms: 100 });
+  await assert.rejects(runner.latest(1).shard.wait(0), /take/);
+  assert.throws(() => new Worker({ addresses: NODES, type: "t", name: "w1", onChange() {}, prepare: true }), /handle/);
 });
 
 test("bad loads are ignored, and logged once", async (t) => {

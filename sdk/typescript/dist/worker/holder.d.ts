@@ -1,9 +1,18 @@
 export type Grant = readonly [shard: number, epoch: number];
+/** The name is empty unless the type is named. The data is JSON. */
+export type Description = Readonly<{
+    name: string;
+    data: string;
+}>;
 export interface Report {
     seen: number;
+    names: true;
+    prepares: boolean;
     state: "" | "leaving" | "gone";
     running: Grant[];
     busy: Grant[];
+    preparing: Grant[];
+    prepared: Grant[];
     failed: Grant[];
     error: string;
     unhealthy: string;
@@ -16,8 +25,15 @@ export interface Reply {
     lease: number;
     run: Grant[];
     stop: Grant[];
+    prepare: Grant[];
+    named: boolean;
+    /** By the grant as a string. */
+    names: Map<string, Description>;
 }
-/** A send or a wait abandons the request in flight. No shard is started again before it has ended. */
+/**
+ * A send or a wait abandons the request in flight. No shard is started again before it has ended. A preparation is not
+ * held, and has the present owner's grant until it is promoted.
+ */
 export type Command = {
     kind: "send";
     seq: number;
@@ -35,6 +51,11 @@ export type Command = {
     kind: "start";
     grant: Grant;
     shards: number;
+    description: Description;
+    preparation: boolean;
+} | {
+    kind: "promote";
+    grant: Grant;
 } | {
     kind: "stop";
     grant: Grant;
@@ -62,7 +83,7 @@ export type Event = {
     seq: number;
     failed: boolean;
 } | {
-    kind: "started";
+    kind: "prepared" | "started";
     grant: Grant;
 } | {
     kind: "ended";
@@ -79,7 +100,13 @@ export interface HolderOptions {
     keep: boolean;
     linger: number;
     leaveTimeout: number;
+    prepare: boolean;
 }
+/**
+ * Parses JSON, but leaves an array or object that is a name's data as text, in an array of one. So it can be compared
+ * whatever its depth, and a handler cannot change it for the next.
+ */
+export declare function decodeReply(text: string): unknown;
 /** Returns undefined for a reply that cannot be followed, because it would make every later call invalid. */
 export declare function parseReply(body: unknown): Reply | undefined;
 /**
@@ -92,6 +119,7 @@ export declare class Holder {
     detail: string;
     /** Of the type's shards. */
     count: number;
+    named: boolean;
     lease: number;
     exited: boolean;
     constructor(options: HolderOptions);

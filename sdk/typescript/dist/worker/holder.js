@@ -2,7 +2,7 @@
 // and reads no clock. It follows docs/workers/protocol.md, whose safety rules the comments cite, and
 // internal/worker/holder, which gives the reasons for the constants. Times are in milliseconds.
 import { DroverError } from "../errors.js";
-import { isObject } from "../json.js";
+import { isObject, parse } from "../json.js";
 import { ReplacedError } from "./errors.js";
 const MAX_SHARDS = 100_000;
 /** In one call. */
@@ -35,17 +35,49 @@ const MAX_RESTART = 10_000;
 const SCAN_INTERVAL = 20;
 /** For the last shards to end, and for the reply to the last call. */
 const EXIT_TIMEOUT = 5000;
+const UNNAMED = { name: "", data: "null" };
+const STRING_OR_BRACKET = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g;
+/**
+ * Parses JSON, but leaves an array or object that is a name's data as text, in an array of one. So it can be compared
+ * whatever its depth, and a handler cannot change it for the next.
+ */
+export function decodeReply(text) {
+    let [quoted, depth, done] = ["", 0, 0];
+    for (const { 0: token, index } of text.includes('"names"') ? text.matchAll(STRING_OR_BRACKET) : []) {
+        if ("[{".includes(token) && ++depth === 4) {
+            quoted += text.slice(done, index);
+            done = index;
+        }
+        else if ("]}".includes(token) && --depth === 3) {
+            quoted += JSON.stringify([text.slice(done, index + 1)]);
+            done = index + 1;
+        }
+    }
+    return parse(quoted + text.slice(done));
+}
 /** Returns undefined for a reply that cannot be followed, because it would make every later call invalid. */
 export function parseReply(body) {
     if (!isObject(body) || typeof body.state !== "string" || !body.state)
         return undefined;
     const { state, revision = 0, shards, lease_ms: lease = 0 } = body;
     const [detail, run, stop] = [typeof body.detail === "string" ? body.detail : "", body.run ?? [], body.stop ?? []];
+    const [prepare, named, described] = [body.prepare ?? [], body.named === true, body.names ?? []];
+    const names = new Map();
+    const common = { state, detail, named, names };
     if (lease === 0)
-        return { state, detail, revision: 0, shards: 0, lease, run: [], stop: [] }; // rule 6
+        return { ...common, revision: 0, shards: 0, lease, run: [], stop: [], prepare: [] }; // rule 6
     if (!isWhole(lease, 1) || !isWhole(revision, 0) || !isWhole(shards, 1, MAX_SHARDS))
         return undefined;
-    return isGrants(run) && isGrants(stop) ? { state, detail, revision, shards, lease, run, stop } : undefined;
+    if (!isGrants(run) || !isGrants(stop) || !isGrants(prepare) || !Array.isArray(described))
+        return undefined;
+    for (const entry of described) {
+        const [id, epoch, name, data] = Array.isArray(entry) ? entry : [];
+        if (typeof name !== "string" || !name || data === undefined)
+            return undefined;
+        const text = Array.isArray(data) ? data[0] : typeof data === "string" ? JSON.stringify(data) : String(data);
+        names.set(String([id, epoch]), { name, data: text });
+    }
+    return { ...common, revision, shards, lease, run, stop, prepare };
 }
 function isWhole(value, least, most = Number.MAX_SAFE_INTEGER) {
     return typeof value === "number" && Number.isInteger(value) && value >= least && value <= most;
@@ -55,7 +87,7 @@ function isGrants(list) {
 }
 /** Only one epoch of a shard runs at a time. The fields after `phase` describe the last start. */
 class ShardState {
-    /** As the run list has it. */
+    /** As run or else prepare has it. */
     wanted;
     /** A shard that lingers runs although its stop has been acknowledged. One that restarts has ended early. */
     phase = "idle";
@@ -71,6 +103,9 @@ class ShardState {
     lost = false;
     /** It has lingered, so calls leave it out. */
     acknowledged = false;
+    description = UNNAMED;
+    /** It has not been promoted, so the grant is the present owner's. */
+    preparation = false;
 }
 /**
  * Pass each event to `step`, and carry out the commands in order. Pass a tick first, and when the time of `next` has
@@ -88,11 +123,16 @@ export class Holder {
     // From the last reply with a lease.
     /** Of the type's shards. */
     count = 0;
+    named = false;
     lease = 0;
     #seen = 0;
     #expiry = -Infinity;
     /** By the grant as a string. */
     #listed = new Map();
+    /** The grants in run and stop. */
+    #owned = 0;
+    /** Of the grants that are listed or had not ended, by the grant as a string. */
+    #descriptions = new Map();
     /** Shards may run: the lease had not expired at the last step, or `keep` extends it. */
     #leased = false;
     /** Those that are wanted or have not ended. */
@@ -154,8 +194,10 @@ export class Holder {
             this.#onFailure(event.seq, event.cluster, event.status, event.error);
         else if (event.kind === "waited")
             this.#onWaitEnded(event.seq, event.failed);
+        else if (event.kind === "prepared")
+            this.#advance(event.grant, "preparing", "prepared");
         else if (event.kind === "started")
-            this.#onStarted(event.grant);
+            this.#advance(event.grant, "starting", "running");
         else if (event.kind === "ended")
             this.#onEnded(event.grant, event.failure);
         else if (event.kind === "checked")
@@ -179,7 +221,7 @@ export class Holder {
     }
     held([id, epoch], now) {
         const shard = this.#shards.get(id);
-        if (this.exited || shard?.grant[1] !== epoch || shard.lost)
+        if (this.exited || shard?.grant[1] !== epoch || shard.lost || shard.preparation)
             return false;
         if (shard.phase === "idle" || shard.phase === "restarting")
             return false;
@@ -218,6 +260,7 @@ export class Holder {
         this.#quitAt = this.#now + this.#options.leaveTimeout;
         this.#callSoon();
         this.#checkLease();
+        this.#reconcileAll(); // preparations end
     }
     #quit(error) {
         if (this.#quitting)
@@ -228,17 +271,17 @@ export class Holder {
         this.#callSoon();
     }
     #checkExit() {
-        if (this.state === "replaced" && (this.#denied || this.#listed.size === 0)) {
+        if (this.state === "replaced" && (this.#denied || this.#owned === 0)) {
             this.#quit(new ReplacedError("another process has taken this worker's name: give each process its own name"));
         }
-        else if (this.#leaving && (!this.#leased || this.#listed.size === 0 || this.#now >= this.#quitAt)) {
+        else if (this.#leaving && (!this.#leased || this.#owned === 0 || this.#now >= this.#quitAt)) {
             this.#quit();
         }
         if (this.#seq === 0 && this.#quitting)
             this.#farewell = 0; // nobody knows of this worker
         if (this.#now < this.#exitAt && (this.#farewell > 0 || this.#active > 0))
             return;
-        if (this.#active > 0) {
+        if ([...this.#shards.values()].some((shard) => shard.phase !== "idle" && !shard.preparation)) {
             const text = "some shards have not stopped in time: make their code return when it is told to stop";
             if (this.#error)
                 this.#error.message += `; ${text}`;
@@ -338,6 +381,7 @@ export class Holder {
     #renew(reply) {
         this.#seen = reply.revision;
         this.count = reply.shards;
+        this.named = reply.named;
         this.lease = Math.min(reply.lease, MAX_LEASE);
         this.#expiry = this.#sentAt + this.lease; // rule 1
         this.#leased = this.#covered(this.#now);
@@ -397,23 +441,35 @@ export class Holder {
         this.#returnAt = this.#now + AWAY_TIME;
     }
     #report() {
-        const running = [];
-        const busy = [];
+        const lists = {
+            running: [],
+            busy: [],
+            preparing: [],
+            prepared: [],
+        };
+        const { running, busy } = lists;
+        const prepares = this.#options.prepare;
         let spare = MAX_GRANTS - this.#active - this.#failed.size;
         for (const [, shard] of this.#inOrder()) {
-            const { phase, grant, acknowledged } = shard;
+            const { phase, grant } = shard;
             if (phase === "idle")
                 continue;
-            if (!acknowledged)
-                (phase === "running" || phase === "restarting" ? running : busy).push(grant);
+            if ((phase === "preparing" || phase === "prepared") && this.#listOf(grant) === "prepare") {
+                lists[phase].push(grant);
+                continue;
+            }
+            const unreported = shard.acknowledged || shard.preparation;
+            if (!unreported)
+                (phase === "running" || (phase === "restarting" && !prepares) ? running : busy).push(grant);
             const wanted = this.#startable(shard); // it starts once the old one has ended
-            if (wanted && (wanted[1] !== grant[1] || acknowledged) && spare-- > 0)
-                busy.push(wanted);
+            if (wanted && (wanted[1] !== grant[1] || unreported) && spare-- > 0) {
+                (this.#listOf(wanted) === "run" ? busy : lists.preparing).push(wanted);
+            }
         }
         const state = this.#quitting && running.length + busy.length === 0 ? "gone" : this.#leaving ? "leaving" : "";
         const failed = [...this.#failed.values()];
         const error = failed.length > 0 ? this.#failure : "";
-        return { seen: this.#seen, state, running, busy, failed, error, unhealthy: this.#unhealthy };
+        return { seen: this.#seen, names: true, prepares, state, ...lists, failed, error, unhealthy: this.#unhealthy };
     }
     // Shards.
     #inOrder() {
@@ -422,21 +478,50 @@ export class Holder {
     #listOf(grant) {
         return this.#listed.get(String(grant));
     }
+    get #mayPrepare() {
+        return this.#leased && !this.#leaving && !this.#quitting;
+    }
+    #isWanted(grant) {
+        const listed = this.#listOf(grant);
+        return (listed === "run" || (listed === "prepare" && this.#mayPrepare)) && !this.#failed.has(String(grant));
+    }
+    #describe(grant) {
+        return this.named ? this.#descriptions.get(String(grant)) : UNNAMED;
+    }
     #startable({ wanted }) {
-        return this.#listOf(wanted) === "run" && !this.#failed.has(String(wanted)) ? wanted : undefined;
+        return this.#isWanted(wanted) && this.#describe(wanted) ? wanted : undefined;
+    }
+    #want(grants, list) {
+        for (const grant of grants) {
+            const shard = this.#shards.get(grant[0]) ?? new ShardState();
+            shard.wanted = grant;
+            this.#shards.set(grant[0], shard);
+            this.#listed.set(String(grant), list);
+        }
+    }
+    /** A reply describes the grants that its call has not listed, so a call leaves out those that are missing. */
+    #updateDescriptions(names) {
+        for (const [key, description] of names)
+            this.#descriptions.set(key, description);
+        const shards = [...this.#shards.values()];
+        const active = new Set(shards.filter(({ phase }) => phase !== "idle").map(({ grant }) => String(grant)));
+        for (const key of this.#descriptions.keys()) {
+            if (!this.#listed.has(key) && !active.has(key))
+                this.#descriptions.delete(key);
+        }
+        if (shards.some(({ wanted }) => !this.#describe(wanted) && this.#isWanted(wanted)))
+            this.#callSoon();
     }
     /** Replaces the lists with those of a reply. */
-    #follow({ run, stop }) {
+    #follow({ run, stop, prepare, names }) {
         const before = this.#listed;
         this.#listed = new Map();
         for (const shard of this.#shards.values())
             shard.wanted = undefined;
-        for (const grant of run) {
-            const shard = this.#shards.get(grant[0]) ?? new ShardState();
-            shard.wanted = grant;
-            this.#shards.set(grant[0], shard);
-            this.#listed.set(String(grant), "run");
-        }
+        this.#owned = run.length + stop.length;
+        if (this.#options.prepare)
+            this.#want(prepare, "prepare");
+        this.#want(run, "run");
         for (const grant of stop) {
             this.#listed.set(String(grant), "stop");
             const shard = this.#shards.get(grant[0]);
@@ -448,6 +533,7 @@ export class Holder {
         for (const key of this.#failed.keys())
             if (!this.#listed.has(key))
                 this.#failed.delete(key);
+        this.#updateDescriptions(names);
         this.#reconcileAll();
     }
     #reconcileAll() {
@@ -457,24 +543,46 @@ export class Holder {
     }
     /** Brings a shard in line with the lists, the lease and its timer. */
     #reconcile(id, shard) {
-        if (shard.phase !== "idle")
+        if (shard.phase === "preparing" || shard.phase === "prepared")
+            this.#reconcilePreparation(shard);
+        else if (shard.phase !== "idle")
             this.#reconcileStarted(shard);
         if (shard.phase === "idle") {
             const grant = this.#startable(shard);
             if (grant && this.#leased && !this.#quitting && this.#active + this.#failed.size < MAX_GRANTS) {
-                Object.assign(shard, new ShardState(), { wanted: grant, grant, count: this.count });
+                const [description, preparation] = [this.#describe(grant), this.#listOf(grant) === "prepare"];
+                Object.assign(shard, new ShardState(), { wanted: grant, grant, count: this.count, description, preparation });
                 this.#active++;
-                this.#start(shard, "starting");
+                this.#start(shard, preparation ? "preparing" : "starting");
             }
-            else if (this.#listOf(shard.wanted) !== "run") {
+            else if (!shard.wanted) {
                 this.#shards.delete(id);
             }
         }
         else if (shard.phase === "restarting" && this.#now >= shard.until) {
-            this.#start(shard, "running"); // the leader never hears of the restart
+            // The leader never hears of the restart, unless the shard has to load again.
+            this.#start(shard, this.#options.prepare ? "starting" : "running");
         }
         else if (shard.phase === "restarting" || shard.phase === "lingering") {
             this.#scanAt = Math.min(this.#scanAt, Math.max(shard.until, this.#now + SCAN_INTERVAL));
+        }
+    }
+    /** Promotes or stops a preparation once it is no longer listed. */
+    #reconcilePreparation(shard) {
+        const { wanted = [0, 0], grant } = shard;
+        const listed = this.#isWanted(wanted) && this.#mayPrepare && shard.count === this.count && this.#listOf(wanted);
+        if (listed === "prepare" && wanted[1] === grant[1])
+            return;
+        const granted = listed === "run" && wanted[1] > grant[1];
+        const description = this.#describe(wanted);
+        if (granted && !description)
+            return; // the next reply decides
+        if (granted && description?.name === shard.description.name && description.data === shard.description.data) {
+            Object.assign(shard, { phase: "starting", grant: wanted, preparation: false, since: this.#now });
+            this.#out.push({ kind: "promote", grant: wanted });
+        }
+        else {
+            this.#stop(shard);
         }
     }
     /** Stops a shard if it must stop. */
@@ -504,13 +612,14 @@ export class Holder {
         }
     }
     #start(shard, phase) {
+        const { grant, count: shards, description, preparation } = shard;
         shard.phase = phase;
         shard.since = this.#now;
-        this.#out.push({ kind: "start", grant: shard.grant, shards: shard.count });
+        this.#out.push({ kind: "start", grant, shards, description, preparation });
     }
     #stop(shard) {
         shard.phase = "stopping";
-        this.#out.push({ kind: "stop", grant: shard.grant, lost: shard.lost });
+        this.#out.push({ kind: "stop", grant: shard.grant, lost: shard.lost && !shard.preparation });
     }
     /** The shard is no longer held, and only later calls can leave it out (rule 6). */
     #release(shard) {
@@ -519,11 +628,11 @@ export class Holder {
         if (!shard.acknowledged)
             this.#callSoon();
     }
-    #onStarted([id, epoch]) {
+    #advance([id, epoch], from, to) {
         const shard = this.#shards.get(id);
-        if (shard?.grant[1] !== epoch || shard.phase !== "starting")
+        if (shard?.grant[1] !== epoch || shard.phase !== from)
             return;
-        shard.phase = "running";
+        shard.phase = to;
         this.#callSoon();
     }
     #onEnded(grant, failure) {
@@ -533,12 +642,17 @@ export class Holder {
         if (shard.phase === "stopping" || shard.phase === "lingering") {
             this.#release(shard);
         }
-        else if (failure) {
+        else if (shard.preparation && this.#listOf(grant) !== "prepare") {
+            this.#release(shard); // its grant has come, and starts by itself
+        }
+        else if (failure || shard.preparation) {
             this.#failed.set(String(grant), grant);
-            this.#failure = clip(failure);
+            this.#failure = clip(failure || "the handler has returned before it took the shard");
             this.#release(shard);
         }
         else {
+            if (this.#options.prepare && shard.phase === "running")
+                this.#callSoon(); // it is busy until it is ready again
             const backoff = this.#now - shard.since > MAX_RESTART ? 0 : shard.backoff;
             shard.backoff = Math.min(Math.max(2 * backoff, MIN_RESTART), MAX_RESTART);
             shard.phase = "restarting";

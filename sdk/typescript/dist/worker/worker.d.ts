@@ -28,13 +28,18 @@ export interface WorkerOptions {
      * After an exception it is called again without the new shards, which then fail.
      */
     onChange?: ((shards: Shard[]) => unknown) | undefined;
+    /**
+     * Starts `handle` while the previous owner still works, so that it can load the shard. It must then call `take`
+     * before it works on the shard.
+     */
+    prepare?: boolean | undefined;
     /** Is called every second. The worker is unhealthy while it throws, returns false or takes over five seconds. */
     health?: ((signal: AbortSignal) => unknown) | undefined;
     /** Holds shards after the lease has expired, while no node answers. It gives up exclusivity. */
     keep?: boolean | undefined;
     /** Holds a shard for so many milliseconds after its handoff. It gives up exclusivity. */
     linger?: number | undefined;
-    /** How many milliseconds a leaving worker waits for handoffs: 20 000. */
+    /** How many milliseconds a leaving worker waits for handoffs: 20 000, or 360 000 with `prepare`. */
     leaveTimeout?: number | undefined;
     /** Whether SIGINT and SIGTERM make the worker leave. True by default. A second signal ends the process. */
     signals?: boolean | undefined;
@@ -44,19 +49,30 @@ export interface WorkerOptions {
 /** A shard that a worker has started. */
 export interface Shard {
     readonly id: number;
-    /** It is higher for each new owner of the shard. Use it as a fencing token. */
+    /** The name of the shard if its type is named, and otherwise its number in decimal. */
+    readonly name: string;
+    /** The parsed data of a named shard, or null. An integer beyond 2^53 is a bigint. New data starts another Shard. */
+    readonly data: unknown;
+    /** It is higher for each new owner of the shard. Use it as a fencing token. With `prepare`, 0 until `take`. */
     readonly epoch: number;
     /**
      * Whether the worker may work on the shard now. It stays true during a handoff, so that a handler can save its work.
-     * It reads the clock, so it is false as soon as the lease has expired, even right after a pause. Once false, it
-     * stays false.
+     * It reads the clock, so it is false as soon as the lease has expired, even right after a pause. With `prepare`,
+     * it is false before `take`. Otherwise, once false, it stays false.
      */
     readonly held: boolean;
     /** Aborts when the code that got this object must stop. */
     readonly signal: AbortSignal;
+    /**
+     * Says that the shard has loaded, and waits until its previous owner has stopped. It is then held. If the move is
+     * off, it gives false, and the handler should return. Without `prepare`, it gives true at once.
+     */
+    take(): Promise<boolean>;
+    /** Says that the shard has caught up after `take`, so that it gets requests. The first `wait` implies it. */
+    ready(): void;
     /** Sleeps for so many milliseconds, or until `signal` aborts. Reports whether the caller may go on. */
     wait(ms?: number): Promise<boolean>;
-    /** Reports whether a key belongs to the shard. */
+    /** Reports whether a key belongs to the shard. A named shard contains only its name. */
     contains(key: string): boolean;
     /**
      * Sets the current value of one of the type's load.metrics, which every later renewal reports. A worker can report
@@ -76,11 +92,14 @@ export declare class Worker {
     run(): Promise<void>;
     /** Makes `run` hand off the shards and return. */
     leave(): void;
-    /** Returns the shard of a key, or undefined until the cluster has told the worker the number of shards. */
+    /**
+     * Returns the shard of a key, or undefined until the cluster has told the worker the number of shards. For a named
+     * type, it returns undefined unless the worker has started the shard of that name.
+     */
     shardOf(key: string): number | undefined;
     /**
      * Holds the shard of a key while `request` runs, or throws a NotHeldError. A handoff waits for `request`, and only
-     * then stops the handler. The end of the lease does not wait.
+     * then stops the handler. The end of the lease does not wait. For a named type, the key is the name.
      */
     acquire<T>(key: string, request: (shard: Shard) => T): Promise<Awaited<T>>;
 }

@@ -5,12 +5,13 @@ import { failureText, pause, rejection } from "../client/call.js";
 import { readText, segment, Transport } from "../client/transport.js";
 import { shardOf } from "../client/xxh64.js";
 import { DroverError } from "../errors.js";
+import { parse } from "../json.js";
 import { checkName } from "../service/protocol.js";
 import { errorText } from "../service/run.js";
 import { SIGNALS, signalledWorkers } from "../signals.js";
 import { createClock } from "./clock.js";
 import { NotHeldError } from "./errors.js";
-import { Holder, parseReply } from "./holder.js";
+import { decodeReply, Holder, parseReply } from "./holder.js";
 /** The longest sleep, because timers stand still while the machine is suspended. */
 const TICK_MS = 250;
 /** The least time between two log lines about failed calls. */
@@ -21,6 +22,8 @@ const MIN_CHANGE_BACKOFF_MS = 100;
 const MAX_CHANGE_BACKOFF_MS = 5000;
 const MAX_METRICS = 4;
 const MAX_LOAD = 2 ** 32 - 2;
+const LEAVE_TIMEOUT_MS = 20_000;
+const PREPARE_LEAVE_TIMEOUT_MS = 360_000;
 const DAY_MS = 86_400_000;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const HIDDEN = /(?! )[\p{C}\p{Z}]/gu;
@@ -28,7 +31,12 @@ const HIDDEN = /(?! )[\p{C}\p{Z}]/gu;
 const ECHO_MS = 1000;
 /** A shard from one start to its end. The holder hears of the end once it is finished and no longer acquired. */
 class Run {
+    /** The present owner's, while it is a preparation. */
     grant;
+    /** Empty unless the type is named. */
+    name;
+    /** Aborts once it has its own grant. */
+    granted = new AbortController();
     /** Requests are told to stop first. */
     closed = new AbortController();
     forRequests;
@@ -36,14 +44,18 @@ class Run {
     stopped = new AbortController();
     forCallbacks;
     load = new Map();
+    /** Both are true from the start, unless the worker prepares. */
+    taken = false;
+    ready = false;
     acquired = 0;
     /** A call of onChange with it has succeeded. */
     applied = false;
     /** The handler has returned, or onChange has without it. */
     finished = false;
     failure = "";
-    constructor(grant, view) {
-        this.grant = grant;
+    constructor(start, view) {
+        this.grant = start.grant;
+        this.name = start.description.name;
         this.forRequests = view(this, this.closed.signal);
         this.forCallbacks = view(this, this.stopped.signal);
     }
@@ -59,6 +71,8 @@ export class Worker {
     #exited = new AbortController();
     /** From their start until the holder knows of their end. */
     #runs = new Map();
+    /** The latest of those with each name, without preparations. */
+    #byName = new Map();
     /** Those that must stop, but are still acquired. */
     #draining = new Set();
     #metrics = new Set();
@@ -74,9 +88,12 @@ export class Worker {
     /** Wakes the loop of onChange. */
     #noteChange = () => { };
     constructor(options) {
-        const { keep = false, linger = 0, leaveTimeout = 20_000 } = options;
+        const { keep = false, linger = 0, prepare = false } = options;
+        const { leaveTimeout = prepare ? PREPARE_LEAVE_TIMEOUT_MS : LEAVE_TIMEOUT_MS } = options;
         if (options.handle && options.onChange)
             throw new TypeError("give either handle or onChange");
+        if (prepare && !options.handle)
+            throw new TypeError("only handle can prepare a shard: give it, or omit prepare");
         if (![linger, leaveTimeout].every((ms) => typeof ms === "number" && ms >= 0 && ms <= DAY_MS)) {
             throw new TypeError(`linger and leaveTimeout must be from 0 to ${DAY_MS} milliseconds`);
         }
@@ -85,7 +102,7 @@ export class Worker {
         this.#path = `/workers/${segment(options.type)}`;
         this.#transport = new Transport(options);
         const nodes = this.#transport.seeds.length;
-        this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout });
+        this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout, prepare });
     }
     /**
      * Works until SIGTERM, SIGINT or `leave`, and then hands off the shards. It outlasts any outage. It throws a
@@ -127,13 +144,18 @@ export class Worker {
     leave() {
         this.#step({ kind: "leave" });
     }
-    /** Returns the shard of a key, or undefined until the cluster has told the worker the number of shards. */
+    /**
+     * Returns the shard of a key, or undefined until the cluster has told the worker the number of shards. For a named
+     * type, it returns undefined unless the worker has started the shard of that name.
+     */
     shardOf(key) {
+        if (this.#holder.named)
+            return this.#byName.get(key)?.grant[0];
         return this.#holder.count > 0 ? shardOf(key, this.#holder.count) : undefined;
     }
     /**
      * Holds the shard of a key while `request` runs, or throws a NotHeldError. A handoff waits for `request`, and only
-     * then stops the handler. The end of the lease does not wait.
+     * then stops the handler. The end of the lease does not wait. For a named type, the key is the name.
      */
     async acquire(key, request) {
         const run = this.#runs.get(this.shardOf(key) ?? -1);
@@ -164,7 +186,9 @@ export class Worker {
             else if (command.kind === "wait")
                 void this.#wait(command);
             else if (command.kind === "start")
-                commands.push(...this.#start(command.grant, command.shards, now));
+                commands.push(...this.#start(command, now));
+            else if (command.kind === "promote")
+                this.#promote(command.grant);
             else if (command.kind === "exit")
                 this.#error = command.error;
             else {
@@ -197,32 +221,72 @@ export class Worker {
         this.#log(`${lost} of its shards are lost without a handoff, because ${cause}`);
     }
     /** Returns the commands that follow from the start. */
-    #start(grant, count, now) {
-        const run = new Run(grant, (run, signal) => this.#view(run, count, signal));
+    #start(start, now) {
+        const { grant } = start;
+        const run = new Run(start, (run, signal) => this.#view(run, start, signal));
+        run.taken = run.ready = !this.#options.prepare;
         this.#runs.set(grant[0], run);
+        if (!start.preparation)
+            this.#promote(grant);
         if (this.#options.onChange) {
             this.#noteChange();
             return [];
         }
         queueMicrotask(() => void this.#handle(run));
-        return this.#holder.step(now, { kind: "started", grant });
+        return run.ready ? this.#holder.step(now, { kind: "started", grant }) : [];
     }
-    #view(run, count, signal) {
-        const [id, epoch] = run.grant;
-        const held = () => this.#runs.get(id) === run && this.#holder.held(run.grant, this.#now());
+    #promote(grant) {
+        const run = this.#runs.get(grant[0]);
+        if (!run)
+            return;
+        run.grant = grant;
+        run.granted.abort();
+        if (run.name)
+            this.#byName.set(run.name, run);
+    }
+    async #take(run) {
+        if (run.taken || run.closed.signal.aborted)
+            return run.taken;
+        this.#step({ kind: "prepared", grant: run.grant });
+        await sleep(Infinity, run.granted.signal, run.closed.signal);
+        this.#step({ kind: "tick" }); // it stops the shard if the lease has expired
+        run.taken ||= !run.closed.signal.aborted;
+        return run.taken;
+    }
+    #ready(run) {
+        if (run.ready || !run.taken || run.closed.signal.aborted)
+            return;
+        run.ready = true;
+        this.#step({ kind: "started", grant: run.grant });
+    }
+    #view(run, { grant: [id], shards, description }, signal) {
+        let data;
+        const held = () => run.taken && this.#runs.get(id) === run && this.#holder.held(run.grant, this.#now());
         return {
             id,
-            epoch,
+            name: run.name || String(id),
             signal,
+            get data() {
+                data ??= parse(description.data);
+                return data;
+            },
+            get epoch() {
+                return run.taken ? run.grant[1] : 0;
+            },
             get held() {
                 return held();
             },
+            take: () => this.#take(run),
+            ready: () => this.#ready(run),
             wait: async (ms = Infinity) => {
+                if (!run.taken && !signal.aborted)
+                    throw new Error("with prepare, await shard.take() before shard.wait()");
+                this.#ready(run);
                 if (held())
                     await sleep(ms, signal);
                 return !signal.aborted && held();
             },
-            contains: (key) => shardOf(key, count) === id,
+            contains: (key) => (run.name ? key === run.name : shardOf(key, shards) === id),
             setLoad: (metric, value) => this.#setLoad(run, metric, value),
         };
     }
@@ -251,6 +315,8 @@ export class Worker {
         const ended = run.finished && run.acquired === 0;
         if (ended)
             this.#runs.delete(run.grant[0]);
+        if (ended && this.#byName.get(run.name) === run)
+            this.#byName.delete(run.name); // it may have another number by now
         this.#step(ended ? { kind: "ended", grant: run.grant, failure: run.failure } : { kind: "tick" });
     }
     #log(text, error) {
@@ -318,7 +384,7 @@ export class Worker {
                 peer.leave();
             this.#failed.add(peer);
         }
-        const exchange = this.#transport.exchange(peer, options, request.method === "GET" ? readText : undefined);
+        const exchange = this.#transport.exchange(peer, options, request.method === "GET" ? readText : readReply);
         this.#request = exchange;
         const result = await exchange.result;
         if (this.#request === exchange)
@@ -337,7 +403,7 @@ export class Worker {
             run.failure = errorText(error) || "failed";
             const expected = signal.aborted && error instanceof Error && error.name === "AbortError";
             if (!expected)
-                this.#log(`the handler of shard ${run.grant[0]} has failed`, error);
+                this.#log(`the handler of shard ${run.forCallbacks.name} has failed`, error);
         }
         this.#stop(run);
         run.finished = true;
@@ -402,11 +468,15 @@ export class Worker {
         }
     }
 }
+async function readReply(response) {
+    const text = await readText(response);
+    return response.statusCode === 200 ? decodeReply(text) : undefined;
+}
 /** Unlike a timer, it takes any duration. */
-async function sleep(ms, signal) {
+async function sleep(ms, ...signals) {
     let left = ms;
     do {
-        await pause(Math.min(left, MAX_TIMER_MS), [signal]);
+        await pause(Math.min(left, MAX_TIMER_MS), signals);
         left -= MAX_TIMER_MS;
-    } while (left > 0 && !signal.aborted);
+    } while (left > 0 && !signals.some((signal) => signal.aborted));
 }

@@ -3,7 +3,7 @@
 // internal/worker/holder, which gives the reasons for the constants. Times are in milliseconds.
 
 import { DroverError } from "../errors.ts";
-import { isObject } from "../json.ts";
+import { isObject, parse } from "../json.ts";
 import { ReplacedError } from "./errors.ts";
 
 const MAX_SHARDS = 100_000;
@@ -41,11 +41,21 @@ const EXIT_TIMEOUT = 5000;
 
 export type Grant = readonly [shard: number, epoch: number];
 
+/** The name is empty unless the type is named. The data is JSON. */
+export type Description = Readonly<{ name: string; data: string }>;
+
+const UNNAMED: Description = { name: "", data: "null" };
+const STRING_OR_BRACKET = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g;
+
 export interface Report {
   seen: number;
+  names: true;
+  prepares: boolean;
   state: "" | "leaving" | "gone";
   running: Grant[];
   busy: Grant[];
+  preparing: Grant[];
+  prepared: Grant[];
   failed: Grant[];
   error: string;
   unhealthy: string;
@@ -59,13 +69,21 @@ export interface Reply {
   lease: number;
   run: Grant[];
   stop: Grant[];
+  prepare: Grant[];
+  named: boolean;
+  /** By the grant as a string. */
+  names: Map<string, Description>;
 }
 
-/** A send or a wait abandons the request in flight. No shard is started again before it has ended. */
+/**
+ * A send or a wait abandons the request in flight. No shard is started again before it has ended. A preparation is not
+ * held, and has the present owner's grant until it is promoted.
+ */
 export type Command =
   | { kind: "send"; seq: number; node: number; cluster: string; report: Report }
   | { kind: "wait"; seq: number; node: number; cluster: string; after: number; timeout: number }
-  | { kind: "start"; grant: Grant; shards: number }
+  | { kind: "start"; grant: Grant; shards: number; description: Description; preparation: boolean }
+  | { kind: "promote"; grant: Grant }
   | { kind: "stop"; grant: Grant; lost: boolean }
   | { kind: "exit"; error: Error | undefined };
 
@@ -75,7 +93,7 @@ export type Event =
   | { kind: "replied"; seq: number; cluster: string; reply: Reply }
   | { kind: "failed"; seq: number; status: number; cluster: string; error: Error }
   | { kind: "waited"; seq: number; failed: boolean }
-  | { kind: "started"; grant: Grant }
+  | { kind: "prepared" | "started"; grant: Grant }
   | { kind: "ended"; grant: Grant; failure: string }
   | { kind: "checked"; unhealthy: string };
 
@@ -86,6 +104,25 @@ export interface HolderOptions {
   keep: boolean;
   linger: number;
   leaveTimeout: number;
+  prepare: boolean;
+}
+
+/**
+ * Parses JSON, but leaves an array or object that is a name's data as text, in an array of one. So it can be compared
+ * whatever its depth, and a handler cannot change it for the next.
+ */
+export function decodeReply(text: string): unknown {
+  let [quoted, depth, done] = ["", 0, 0];
+  for (const { 0: token, index } of text.includes('"names"') ? text.matchAll(STRING_OR_BRACKET) : []) {
+    if ("[{".includes(token) && ++depth === 4) {
+      quoted += text.slice(done, index);
+      done = index;
+    } else if ("]}".includes(token) && --depth === 3) {
+      quoted += JSON.stringify([text.slice(done, index + 1)]);
+      done = index + 1;
+    }
+  }
+  return parse(quoted + text.slice(done));
 }
 
 /** Returns undefined for a reply that cannot be followed, because it would make every later call invalid. */
@@ -93,9 +130,19 @@ export function parseReply(body: unknown): Reply | undefined {
   if (!isObject(body) || typeof body.state !== "string" || !body.state) return undefined;
   const { state, revision = 0, shards, lease_ms: lease = 0 } = body;
   const [detail, run, stop] = [typeof body.detail === "string" ? body.detail : "", body.run ?? [], body.stop ?? []];
-  if (lease === 0) return { state, detail, revision: 0, shards: 0, lease, run: [], stop: [] }; // rule 6
+  const [prepare, named, described] = [body.prepare ?? [], body.named === true, body.names ?? []];
+  const names = new Map<string, Description>();
+  const common = { state, detail, named, names };
+  if (lease === 0) return { ...common, revision: 0, shards: 0, lease, run: [], stop: [], prepare: [] }; // rule 6
   if (!isWhole(lease, 1) || !isWhole(revision, 0) || !isWhole(shards, 1, MAX_SHARDS)) return undefined;
-  return isGrants(run) && isGrants(stop) ? { state, detail, revision, shards, lease, run, stop } : undefined;
+  if (!isGrants(run) || !isGrants(stop) || !isGrants(prepare) || !Array.isArray(described)) return undefined;
+  for (const entry of described) {
+    const [id, epoch, name, data] = Array.isArray(entry) ? entry : [];
+    if (typeof name !== "string" || !name || data === undefined) return undefined;
+    const text = Array.isArray(data) ? data[0] : typeof data === "string" ? JSON.stringify(data) : String(data);
+    names.set(String([id, epoch]), { name, data: text });
+  }
+  return { ...common, revision, shards, lease, run, stop, prepare };
 }
 
 function isWhole(value: unknown, least: number, most = Number.MAX_SAFE_INTEGER): value is number {
@@ -110,10 +157,10 @@ function isGrants(list: unknown): list is Grant[] {
 
 /** Only one epoch of a shard runs at a time. The fields after `phase` describe the last start. */
 class ShardState {
-  /** As the run list has it. */
+  /** As run or else prepare has it. */
   wanted: Grant | undefined;
   /** A shard that lingers runs although its stop has been acknowledged. One that restarts has ended early. */
-  phase: "idle" | "starting" | "running" | "lingering" | "stopping" | "restarting" = "idle";
+  phase: "idle" | "preparing" | "prepared" | "starting" | "running" | "lingering" | "stopping" | "restarting" = "idle";
   grant: Grant = [0, 0];
   /** Of the type's shards. */
   count = 0;
@@ -126,6 +173,9 @@ class ShardState {
   lost = false;
   /** It has lingered, so calls leave it out. */
   acknowledged = false;
+  description = UNNAMED;
+  /** It has not been promoted, so the grant is the present owner's. */
+  preparation = false;
 }
 
 /**
@@ -146,11 +196,16 @@ export class Holder {
   // From the last reply with a lease.
   /** Of the type's shards. */
   count = 0;
+  named = false;
   lease = 0;
   #seen = 0;
   #expiry = -Infinity;
   /** By the grant as a string. */
-  #listed = new Map<string, "run" | "stop">();
+  #listed = new Map<string, "run" | "stop" | "prepare">();
+  /** The grants in run and stop. */
+  #owned = 0;
+  /** Of the grants that are listed or had not ended, by the grant as a string. */
+  readonly #descriptions = new Map<string, Description>();
   /** Shards may run: the lease had not expired at the last step, or `keep` extends it. */
   #leased = false;
 
@@ -213,7 +268,8 @@ export class Holder {
     if (event.kind === "replied") this.#onReply(event.seq, event.cluster, event.reply);
     else if (event.kind === "failed") this.#onFailure(event.seq, event.cluster, event.status, event.error);
     else if (event.kind === "waited") this.#onWaitEnded(event.seq, event.failed);
-    else if (event.kind === "started") this.#onStarted(event.grant);
+    else if (event.kind === "prepared") this.#advance(event.grant, "preparing", "prepared");
+    else if (event.kind === "started") this.#advance(event.grant, "starting", "running");
     else if (event.kind === "ended") this.#onEnded(event.grant, event.failure);
     else if (event.kind === "checked") this.#onHealth(event.unhealthy);
     else if (event.kind === "leave") this.#onLeave();
@@ -234,7 +290,7 @@ export class Holder {
 
   held([id, epoch]: Grant, now: number): boolean {
     const shard = this.#shards.get(id);
-    if (this.exited || shard?.grant[1] !== epoch || shard.lost) return false;
+    if (this.exited || shard?.grant[1] !== epoch || shard.lost || shard.preparation) return false;
     if (shard.phase === "idle" || shard.phase === "restarting") return false;
     return shard.acknowledged ? now < shard.until : this.#covered(now);
   }
@@ -276,6 +332,7 @@ export class Holder {
     this.#quitAt = this.#now + this.#options.leaveTimeout;
     this.#callSoon();
     this.#checkLease();
+    this.#reconcileAll(); // preparations end
   }
 
   #quit(error?: Error): void {
@@ -287,14 +344,14 @@ export class Holder {
   }
 
   #checkExit(): void {
-    if (this.state === "replaced" && (this.#denied || this.#listed.size === 0)) {
+    if (this.state === "replaced" && (this.#denied || this.#owned === 0)) {
       this.#quit(new ReplacedError("another process has taken this worker's name: give each process its own name"));
-    } else if (this.#leaving && (!this.#leased || this.#listed.size === 0 || this.#now >= this.#quitAt)) {
+    } else if (this.#leaving && (!this.#leased || this.#owned === 0 || this.#now >= this.#quitAt)) {
       this.#quit();
     }
     if (this.#seq === 0 && this.#quitting) this.#farewell = 0; // nobody knows of this worker
     if (this.#now < this.#exitAt && (this.#farewell > 0 || this.#active > 0)) return;
-    if (this.#active > 0) {
+    if ([...this.#shards.values()].some((shard) => shard.phase !== "idle" && !shard.preparation)) {
       const text = "some shards have not stopped in time: make their code return when it is told to stop";
       if (this.#error) this.#error.message += `; ${text}`;
       else this.#error = new DroverError(text);
@@ -388,6 +445,7 @@ export class Holder {
   #renew(reply: Reply): void {
     this.#seen = reply.revision;
     this.count = reply.shards;
+    this.named = reply.named;
     this.lease = Math.min(reply.lease, MAX_LEASE);
     this.#expiry = this.#sentAt + this.lease; // rule 1
     this.#leased = this.#covered(this.#now);
@@ -445,20 +503,33 @@ export class Holder {
   }
 
   #report(): Report {
-    const running: Grant[] = [];
-    const busy: Grant[] = [];
+    const lists: Record<"running" | "busy" | "preparing" | "prepared", Grant[]> = {
+      running: [],
+      busy: [],
+      preparing: [],
+      prepared: [],
+    };
+    const { running, busy } = lists;
+    const prepares = this.#options.prepare;
     let spare = MAX_GRANTS - this.#active - this.#failed.size;
     for (const [, shard] of this.#inOrder()) {
-      const { phase, grant, acknowledged } = shard;
+      const { phase, grant } = shard;
       if (phase === "idle") continue;
-      if (!acknowledged) (phase === "running" || phase === "restarting" ? running : busy).push(grant);
+      if ((phase === "preparing" || phase === "prepared") && this.#listOf(grant) === "prepare") {
+        lists[phase].push(grant);
+        continue;
+      }
+      const unreported = shard.acknowledged || shard.preparation;
+      if (!unreported) (phase === "running" || (phase === "restarting" && !prepares) ? running : busy).push(grant);
       const wanted = this.#startable(shard); // it starts once the old one has ended
-      if (wanted && (wanted[1] !== grant[1] || acknowledged) && spare-- > 0) busy.push(wanted);
+      if (wanted && (wanted[1] !== grant[1] || unreported) && spare-- > 0) {
+        (this.#listOf(wanted) === "run" ? busy : lists.preparing).push(wanted);
+      }
     }
     const state = this.#quitting && running.length + busy.length === 0 ? "gone" : this.#leaving ? "leaving" : "";
     const failed = [...this.#failed.values()];
     const error = failed.length > 0 ? this.#failure : "";
-    return { seen: this.#seen, state, running, busy, failed, error, unhealthy: this.#unhealthy };
+    return { seen: this.#seen, names: true, prepares, state, ...lists, failed, error, unhealthy: this.#unhealthy };
   }
 
   // Shards.
@@ -467,25 +538,55 @@ export class Holder {
     return [...this.#shards].sort(([a], [b]) => a - b);
   }
 
-  #listOf(grant: Grant | undefined): "run" | "stop" | undefined {
+  #listOf(grant: Grant | undefined): "run" | "stop" | "prepare" | undefined {
     return this.#listed.get(String(grant));
   }
 
-  #startable({ wanted }: ShardState): Grant | undefined {
-    return this.#listOf(wanted) === "run" && !this.#failed.has(String(wanted)) ? wanted : undefined;
+  get #mayPrepare(): boolean {
+    return this.#leased && !this.#leaving && !this.#quitting;
   }
 
-  /** Replaces the lists with those of a reply. */
-  #follow({ run, stop }: Reply): void {
-    const before = this.#listed;
-    this.#listed = new Map();
-    for (const shard of this.#shards.values()) shard.wanted = undefined;
-    for (const grant of run) {
+  #isWanted(grant: Grant | undefined): boolean {
+    const listed = this.#listOf(grant);
+    return (listed === "run" || (listed === "prepare" && this.#mayPrepare)) && !this.#failed.has(String(grant));
+  }
+
+  #describe(grant: Grant | undefined): Description | undefined {
+    return this.named ? this.#descriptions.get(String(grant)) : UNNAMED;
+  }
+
+  #startable({ wanted }: ShardState): Grant | undefined {
+    return this.#isWanted(wanted) && this.#describe(wanted) ? wanted : undefined;
+  }
+
+  #want(grants: Grant[], list: "run" | "prepare"): void {
+    for (const grant of grants) {
       const shard = this.#shards.get(grant[0]) ?? new ShardState();
       shard.wanted = grant;
       this.#shards.set(grant[0], shard);
-      this.#listed.set(String(grant), "run");
+      this.#listed.set(String(grant), list);
     }
+  }
+
+  /** A reply describes the grants that its call has not listed, so a call leaves out those that are missing. */
+  #updateDescriptions(names: Reply["names"]): void {
+    for (const [key, description] of names) this.#descriptions.set(key, description);
+    const shards = [...this.#shards.values()];
+    const active = new Set(shards.filter(({ phase }) => phase !== "idle").map(({ grant }) => String(grant)));
+    for (const key of this.#descriptions.keys()) {
+      if (!this.#listed.has(key) && !active.has(key)) this.#descriptions.delete(key);
+    }
+    if (shards.some(({ wanted }) => !this.#describe(wanted) && this.#isWanted(wanted))) this.#callSoon();
+  }
+
+  /** Replaces the lists with those of a reply. */
+  #follow({ run, stop, prepare, names }: Reply): void {
+    const before = this.#listed;
+    this.#listed = new Map();
+    for (const shard of this.#shards.values()) shard.wanted = undefined;
+    this.#owned = run.length + stop.length;
+    if (this.#options.prepare) this.#want(prepare, "prepare");
+    this.#want(run, "run");
     for (const grant of stop) {
       this.#listed.set(String(grant), "stop");
       const shard = this.#shards.get(grant[0]);
@@ -494,6 +595,7 @@ export class Holder {
       if (absent && before.get(String(grant)) !== "stop") this.#callSoon();
     }
     for (const key of this.#failed.keys()) if (!this.#listed.has(key)) this.#failed.delete(key);
+    this.#updateDescriptions(names);
     this.#reconcileAll();
   }
 
@@ -504,20 +606,39 @@ export class Holder {
 
   /** Brings a shard in line with the lists, the lease and its timer. */
   #reconcile(id: number, shard: ShardState): void {
-    if (shard.phase !== "idle") this.#reconcileStarted(shard);
+    if (shard.phase === "preparing" || shard.phase === "prepared") this.#reconcilePreparation(shard);
+    else if (shard.phase !== "idle") this.#reconcileStarted(shard);
     if (shard.phase === "idle") {
       const grant = this.#startable(shard);
       if (grant && this.#leased && !this.#quitting && this.#active + this.#failed.size < MAX_GRANTS) {
-        Object.assign(shard, new ShardState(), { wanted: grant, grant, count: this.count });
+        const [description, preparation] = [this.#describe(grant), this.#listOf(grant) === "prepare"];
+        Object.assign(shard, new ShardState(), { wanted: grant, grant, count: this.count, description, preparation });
         this.#active++;
-        this.#start(shard, "starting");
-      } else if (this.#listOf(shard.wanted) !== "run") {
+        this.#start(shard, preparation ? "preparing" : "starting");
+      } else if (!shard.wanted) {
         this.#shards.delete(id);
       }
     } else if (shard.phase === "restarting" && this.#now >= shard.until) {
-      this.#start(shard, "running"); // the leader never hears of the restart
+      // The leader never hears of the restart, unless the shard has to load again.
+      this.#start(shard, this.#options.prepare ? "starting" : "running");
     } else if (shard.phase === "restarting" || shard.phase === "lingering") {
       this.#scanAt = Math.min(this.#scanAt, Math.max(shard.until, this.#now + SCAN_INTERVAL));
+    }
+  }
+
+  /** Promotes or stops a preparation once it is no longer listed. */
+  #reconcilePreparation(shard: ShardState): void {
+    const { wanted = [0, 0], grant } = shard;
+    const listed = this.#isWanted(wanted) && this.#mayPrepare && shard.count === this.count && this.#listOf(wanted);
+    if (listed === "prepare" && wanted[1] === grant[1]) return;
+    const granted = listed === "run" && wanted[1] > grant[1];
+    const description = this.#describe(wanted);
+    if (granted && !description) return; // the next reply decides
+    if (granted && description?.name === shard.description.name && description.data === shard.description.data) {
+      Object.assign(shard, { phase: "starting", grant: wanted, preparation: false, since: this.#now });
+      this.#out.push({ kind: "promote", grant: wanted });
+    } else {
+      this.#stop(shard);
     }
   }
 
@@ -543,15 +664,16 @@ export class Holder {
     }
   }
 
-  #start(shard: ShardState, phase: "starting" | "running"): void {
+  #start(shard: ShardState, phase: "preparing" | "starting" | "running"): void {
+    const { grant, count: shards, description, preparation } = shard;
     shard.phase = phase;
     shard.since = this.#now;
-    this.#out.push({ kind: "start", grant: shard.grant, shards: shard.count });
+    this.#out.push({ kind: "start", grant, shards, description, preparation });
   }
 
   #stop(shard: ShardState): void {
     shard.phase = "stopping";
-    this.#out.push({ kind: "stop", grant: shard.grant, lost: shard.lost });
+    this.#out.push({ kind: "stop", grant: shard.grant, lost: shard.lost && !shard.preparation });
   }
 
   /** The shard is no longer held, and only later calls can leave it out (rule 6). */
@@ -561,10 +683,10 @@ export class Holder {
     if (!shard.acknowledged) this.#callSoon();
   }
 
-  #onStarted([id, epoch]: Grant): void {
+  #advance([id, epoch]: Grant, from: ShardState["phase"], to: ShardState["phase"]): void {
     const shard = this.#shards.get(id);
-    if (shard?.grant[1] !== epoch || shard.phase !== "starting") return;
-    shard.phase = "running";
+    if (shard?.grant[1] !== epoch || shard.phase !== from) return;
+    shard.phase = to;
     this.#callSoon();
   }
 
@@ -573,11 +695,14 @@ export class Holder {
     if (!shard) return;
     if (shard.phase === "stopping" || shard.phase === "lingering") {
       this.#release(shard);
-    } else if (failure) {
+    } else if (shard.preparation && this.#listOf(grant) !== "prepare") {
+      this.#release(shard); // its grant has come, and starts by itself
+    } else if (failure || shard.preparation) {
       this.#failed.set(String(grant), grant);
-      this.#failure = clip(failure);
+      this.#failure = clip(failure || "the handler has returned before it took the shard");
       this.#release(shard);
     } else {
+      if (this.#options.prepare && shard.phase === "running") this.#callSoon(); // it is busy until it is ready again
       const backoff = this.#now - shard.since > MAX_RESTART ? 0 : shard.backoff;
       shard.backoff = Math.min(Math.max(2 * backoff, MIN_RESTART), MAX_RESTART);
       shard.phase = "restarting";

@@ -2,16 +2,18 @@
 // user, except listeners of signals at its end, so no step begins within another.
 
 import { randomInt, randomUUID } from "node:crypto";
+import type { IncomingMessage } from "node:http";
 import { failureText, pause, rejection } from "../client/call.ts";
 import { type Exchange, type Peer, type Request, readText, segment, Transport } from "../client/transport.ts";
 import { shardOf } from "../client/xxh64.ts";
 import { DroverError } from "../errors.ts";
+import { parse } from "../json.ts";
 import { checkName } from "../service/protocol.ts";
 import { errorText } from "../service/run.ts";
 import { SIGNALS, signalledWorkers } from "../signals.ts";
 import { createClock } from "./clock.ts";
 import { NotHeldError } from "./errors.ts";
-import { type Command, type Event, type Grant, Holder, parseReply } from "./holder.ts";
+import { type Command, decodeReply, type Event, type Grant, Holder, parseReply } from "./holder.ts";
 
 /** The longest sleep, because timers stand still while the machine is suspended. */
 const TICK_MS = 250;
@@ -23,6 +25,8 @@ const MIN_CHANGE_BACKOFF_MS = 100;
 const MAX_CHANGE_BACKOFF_MS = 5000;
 const MAX_METRICS = 4;
 const MAX_LOAD = 2 ** 32 - 2;
+const LEAVE_TIMEOUT_MS = 20_000;
+const PREPARE_LEAVE_TIMEOUT_MS = 360_000;
 const DAY_MS = 86_400_000;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const HIDDEN = /(?! )[\p{C}\p{Z}]/gu;
@@ -61,6 +65,11 @@ export interface WorkerOptions {
    * After an exception it is called again without the new shards, which then fail.
    */
   onChange?: ((shards: Shard[]) => unknown) | undefined;
+  /**
+   * Starts `handle` while the previous owner still works, so that it can load the shard. It must then call `take`
+   * before it works on the shard.
+   */
+  prepare?: boolean | undefined;
   /** Is called every second. The worker is unhealthy while it throws, returns false or takes over five seconds. */
   health?: ((signal: AbortSignal) => unknown) | undefined;
 
@@ -68,7 +77,7 @@ export interface WorkerOptions {
   keep?: boolean | undefined;
   /** Holds a shard for so many milliseconds after its handoff. It gives up exclusivity. */
   linger?: number | undefined;
-  /** How many milliseconds a leaving worker waits for handoffs: 20 000. */
+  /** How many milliseconds a leaving worker waits for handoffs: 20 000, or 360 000 with `prepare`. */
   leaveTimeout?: number | undefined;
   /** Whether SIGINT and SIGTERM make the worker leave. True by default. A second signal ends the process. */
   signals?: boolean | undefined;
@@ -79,19 +88,30 @@ export interface WorkerOptions {
 /** A shard that a worker has started. */
 export interface Shard {
   readonly id: number;
-  /** It is higher for each new owner of the shard. Use it as a fencing token. */
+  /** The name of the shard if its type is named, and otherwise its number in decimal. */
+  readonly name: string;
+  /** The parsed data of a named shard, or null. An integer beyond 2^53 is a bigint. New data starts another Shard. */
+  readonly data: unknown;
+  /** It is higher for each new owner of the shard. Use it as a fencing token. With `prepare`, 0 until `take`. */
   readonly epoch: number;
   /**
    * Whether the worker may work on the shard now. It stays true during a handoff, so that a handler can save its work.
-   * It reads the clock, so it is false as soon as the lease has expired, even right after a pause. Once false, it
-   * stays false.
+   * It reads the clock, so it is false as soon as the lease has expired, even right after a pause. With `prepare`,
+   * it is false before `take`. Otherwise, once false, it stays false.
    */
   readonly held: boolean;
   /** Aborts when the code that got this object must stop. */
   readonly signal: AbortSignal;
+  /**
+   * Says that the shard has loaded, and waits until its previous owner has stopped. It is then held. If the move is
+   * off, it gives false, and the handler should return. Without `prepare`, it gives true at once.
+   */
+  take(): Promise<boolean>;
+  /** Says that the shard has caught up after `take`, so that it gets requests. The first `wait` implies it. */
+  ready(): void;
   /** Sleeps for so many milliseconds, or until `signal` aborts. Reports whether the caller may go on. */
   wait(ms?: number): Promise<boolean>;
-  /** Reports whether a key belongs to the shard. */
+  /** Reports whether a key belongs to the shard. A named shard contains only its name. */
   contains(key: string): boolean;
   /**
    * Sets the current value of one of the type's load.metrics, which every later renewal reports. A worker can report
@@ -100,9 +120,16 @@ export interface Shard {
   setLoad(metric: string, value: number): void;
 }
 
+type Start = Extract<Command, { kind: "start" }>;
+
 /** A shard from one start to its end. The holder hears of the end once it is finished and no longer acquired. */
 class Run {
-  readonly grant: Grant;
+  /** The present owner's, while it is a preparation. */
+  grant: Grant;
+  /** Empty unless the type is named. */
+  readonly name: string;
+  /** Aborts once it has its own grant. */
+  readonly granted = new AbortController();
   /** Requests are told to stop first. */
   readonly closed = new AbortController();
   readonly forRequests: Shard;
@@ -110,6 +137,9 @@ class Run {
   readonly stopped = new AbortController();
   readonly forCallbacks: Shard;
   readonly load = new Map<string, number>();
+  /** Both are true from the start, unless the worker prepares. */
+  taken = false;
+  ready = false;
   acquired = 0;
   /** A call of onChange with it has succeeded. */
   applied = false;
@@ -117,8 +147,9 @@ class Run {
   finished = false;
   failure = "";
 
-  constructor(grant: Grant, view: (run: Run, signal: AbortSignal) => Shard) {
-    this.grant = grant;
+  constructor(start: Start, view: (run: Run, signal: AbortSignal) => Shard) {
+    this.grant = start.grant;
+    this.name = start.description.name;
     this.forRequests = view(this, this.closed.signal);
     this.forCallbacks = view(this, this.stopped.signal);
   }
@@ -135,6 +166,8 @@ export class Worker {
   readonly #exited = new AbortController();
   /** From their start until the holder knows of their end. */
   readonly #runs = new Map<number, Run>();
+  /** The latest of those with each name, without preparations. */
+  readonly #byName = new Map<string, Run>();
   /** Those that must stop, but are still acquired. */
   readonly #draining = new Set<Run>();
   readonly #metrics = new Set<string>();
@@ -151,8 +184,10 @@ export class Worker {
   #noteChange = () => {};
 
   constructor(options: WorkerOptions) {
-    const { keep = false, linger = 0, leaveTimeout = 20_000 } = options;
+    const { keep = false, linger = 0, prepare = false } = options;
+    const { leaveTimeout = prepare ? PREPARE_LEAVE_TIMEOUT_MS : LEAVE_TIMEOUT_MS } = options;
     if (options.handle && options.onChange) throw new TypeError("give either handle or onChange");
+    if (prepare && !options.handle) throw new TypeError("only handle can prepare a shard: give it, or omit prepare");
     if (![linger, leaveTimeout].every((ms) => typeof ms === "number" && ms >= 0 && ms <= DAY_MS)) {
       throw new TypeError(`linger and leaveTimeout must be from 0 to ${DAY_MS} milliseconds`);
     }
@@ -161,7 +196,7 @@ export class Worker {
     this.#path = `/workers/${segment(options.type)}`;
     this.#transport = new Transport(options);
     const nodes = this.#transport.seeds.length;
-    this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout });
+    this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout, prepare });
   }
 
   /**
@@ -198,14 +233,18 @@ export class Worker {
     this.#step({ kind: "leave" });
   }
 
-  /** Returns the shard of a key, or undefined until the cluster has told the worker the number of shards. */
+  /**
+   * Returns the shard of a key, or undefined until the cluster has told the worker the number of shards. For a named
+   * type, it returns undefined unless the worker has started the shard of that name.
+   */
   shardOf(key: string): number | undefined {
+    if (this.#holder.named) return this.#byName.get(key)?.grant[0];
     return this.#holder.count > 0 ? shardOf(key, this.#holder.count) : undefined;
   }
 
   /**
    * Holds the shard of a key while `request` runs, or throws a NotHeldError. A handoff waits for `request`, and only
-   * then stops the handler. The end of the lease does not wait.
+   * then stops the handler. The end of the lease does not wait. For a named type, the key is the name.
    */
   async acquire<T>(key: string, request: (shard: Shard) => T): Promise<Awaited<T>> {
     const run = this.#runs.get(this.shardOf(key) ?? -1);
@@ -232,7 +271,8 @@ export class Worker {
     for (const command of commands) {
       if (command.kind === "send") void this.#call(command);
       else if (command.kind === "wait") void this.#wait(command);
-      else if (command.kind === "start") commands.push(...this.#start(command.grant, command.shards, now));
+      else if (command.kind === "start") commands.push(...this.#start(command, now));
+      else if (command.kind === "promote") this.#promote(command.grant);
       else if (command.kind === "exit") this.#error = command.error;
       else {
         const run = this.#runs.get(command.grant[0]); // none if its end is the event of this step
@@ -260,32 +300,69 @@ export class Worker {
   }
 
   /** Returns the commands that follow from the start. */
-  #start(grant: Grant, count: number, now: number): Command[] {
-    const run = new Run(grant, (run, signal) => this.#view(run, count, signal));
+  #start(start: Start, now: number): Command[] {
+    const { grant } = start;
+    const run = new Run(start, (run, signal) => this.#view(run, start, signal));
+    run.taken = run.ready = !this.#options.prepare;
     this.#runs.set(grant[0], run);
+    if (!start.preparation) this.#promote(grant);
     if (this.#options.onChange) {
       this.#noteChange();
       return [];
     }
     queueMicrotask(() => void this.#handle(run));
-    return this.#holder.step(now, { kind: "started", grant });
+    return run.ready ? this.#holder.step(now, { kind: "started", grant }) : [];
   }
 
-  #view(run: Run, count: number, signal: AbortSignal): Shard {
-    const [id, epoch] = run.grant;
-    const held = () => this.#runs.get(id) === run && this.#holder.held(run.grant, this.#now());
+  #promote(grant: Grant): void {
+    const run = this.#runs.get(grant[0]);
+    if (!run) return;
+    run.grant = grant;
+    run.granted.abort();
+    if (run.name) this.#byName.set(run.name, run);
+  }
+
+  async #take(run: Run): Promise<boolean> {
+    if (run.taken || run.closed.signal.aborted) return run.taken;
+    this.#step({ kind: "prepared", grant: run.grant });
+    await sleep(Infinity, run.granted.signal, run.closed.signal);
+    this.#step({ kind: "tick" }); // it stops the shard if the lease has expired
+    run.taken ||= !run.closed.signal.aborted;
+    return run.taken;
+  }
+
+  #ready(run: Run): void {
+    if (run.ready || !run.taken || run.closed.signal.aborted) return;
+    run.ready = true;
+    this.#step({ kind: "started", grant: run.grant });
+  }
+
+  #view(run: Run, { grant: [id], shards, description }: Start, signal: AbortSignal): Shard {
+    let data: unknown;
+    const held = () => run.taken && this.#runs.get(id) === run && this.#holder.held(run.grant, this.#now());
     return {
       id,
-      epoch,
+      name: run.name || String(id),
       signal,
+      get data() {
+        data ??= parse(description.data);
+        return data;
+      },
+      get epoch() {
+        return run.taken ? run.grant[1] : 0;
+      },
       get held() {
         return held();
       },
+      take: () => this.#take(run),
+      ready: () => this.#ready(run),
       wait: async (ms = Infinity) => {
+        if (!run.taken && !signal.aborted) throw new Error("with prepare, await shard.take() before shard.wait()");
+        this.#ready(run);
         if (held()) await sleep(ms, signal);
         return !signal.aborted && held();
       },
-      contains: (key) => shardOf(key, count) === id,
+      contains: (key) => (run.name ? key === run.name : shardOf(key, shards) === id),
       setLoad: (metric, value) => this.#setLoad(run, metric, value),
     };
   }
@@ -315,6 +392,7 @@ export class Worker {
   #settle(run: Run): void {
     const ended = run.finished && run.acquired === 0;
     if (ended) this.#runs.delete(run.grant[0]);
+    if (ended && this.#byName.get(run.name) === run) this.#byName.delete(run.name); // it may have another number by now
     this.#step(ended ? { kind: "ended", grant: run.grant, failure: run.failure } : { kind: "tick" });
   }
 
@@ -383,7 +461,7 @@ export class Worker {
       if (this.#failed.has(peer)) peer.leave();
       this.#failed.add(peer);
     }
-    const exchange = this.#transport.exchange(peer, options, request.method === "GET" ? readText : undefined);
+    const exchange = this.#transport.exchange(peer, options, request.method === "GET" ? readText : readReply);
     this.#request = exchange;
     const result = await exchange.result;
     if (this.#request === exchange) this.#request = undefined;
@@ -400,7 +478,7 @@ export class Worker {
     } catch (error) {
       run.failure = errorText(error) || "failed";
       const expected = signal.aborted && error instanceof Error && error.name === "AbortError";
-      if (!expected) this.#log(`the handler of shard ${run.grant[0]} has failed`, error);
+      if (!expected) this.#log(`the handler of shard ${run.forCallbacks.name} has failed`, error);
     }
     this.#stop(run);
     run.finished = true;
@@ -466,11 +544,16 @@ export class Worker {
   }
 }
 
+async function readReply(response: IncomingMessage): Promise<unknown> {
+  const text = await readText(response);
+  return response.statusCode === 200 ? decodeReply(text) : undefined;
+}
+
 /** Unlike a timer, it takes any duration. */
-async function sleep(ms: number, signal: AbortSignal): Promise<void> {
+async function sleep(ms: number, ...signals: AbortSignal[]): Promise<void> {
   let left = ms;
   do {
-    await pause(Math.min(left, MAX_TIMER_MS), [signal]);
+    await pause(Math.min(left, MAX_TIMER_MS), signals);
     left -= MAX_TIMER_MS;
-  } while (left > 0 && !signal.aborted);
+  } while (left > 0 && !signals.some((signal) => signal.aborted));
 }
