@@ -56,8 +56,8 @@ func (s *Shard) Contains(key string) bool {
 }
 
 // Take says that the shard has loaded, and waits until its previous owner has stopped. The shard is then held, and has
-// an epoch. After an error the handler should return: that is [ErrNotHeld] if the move is off, or else the error of ctx.
-// Without [Config.Prepare], Take returns nil at once.
+// an epoch. After an error the handler should return: that is [ErrNotHeld] if the move is off, or else the error of
+// ctx. Without [Config.Prepare], Take returns nil at once.
 func (s *Shard) Take(ctx context.Context) error {
 	w := s.worker
 	if s.Epoch() != 0 {

@@ -378,7 +378,8 @@ func TestHTTPS(t *testing.T) {
 	require.True(t, held.Load())
 	first := <-calls
 	assert.Equal(t, workerapi.Call{
-		Name: "w1", ID: first.ID, Address: "w1:9000", Zone: "a", Capacity: 200, Names: true, Tags: map[string]string{"k": "v"},
+		Name: "w1", ID: first.ID, Address: "w1:9000", Zone: "a", Capacity: 200,
+		Names: true, Tags: map[string]string{"k": "v"},
 	}, first)
 }
 

@@ -156,7 +156,7 @@ class CancellationTest(unittest.TestCase):
     def test_keep_does_not_cover_a_blocked_event_loop(self) -> None:
         holder = Holder(1, 0, keep=True, linger=0, leave_timeout=20, prepare=False)
         [send] = holder.step(0, holder.on_heartbeat)
-        holder.step(0, holder.on_reply, send.seq, "c", Reply("up", "", 1, 1, 10_000, [(0, 7)], []))
+        holder.step(0, holder.on_reply, send.seq, "c", Reply("up", "", 1, 1, 10_000, [(0, 7)], [], [], False, {}))
         self.assertEqual([holder.held((0, 7), now) for now in (9, 10)], [True, False])
 
 

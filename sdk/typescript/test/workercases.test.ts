@@ -276,7 +276,8 @@ class Runner {
       const request = new Promise<void>((resolve) => {
         this.#release = resolve;
       });
-      void this.worker.acquire(key, (held) => (held.contains(key) ? request : assert.fail())); // a rejection fails the test
+      // A rejection fails the test.
+      void this.worker.acquire(key, (held) => (held.contains(key) ? request : assert.fail()));
     }
   }
 }
