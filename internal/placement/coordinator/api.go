@@ -6,6 +6,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/fleet"
 	"github.com/droverhq/drover/internal/placement/health"
 	"github.com/droverhq/drover/internal/placement/lease"
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
@@ -69,6 +70,7 @@ type Mutations struct {
 	Lease   lease.Mutations
 	Rules   scheduler.Mutations
 	Workers fleet.Mutations
+	Names   metadata.NameMutations
 }
 
 // Event is what happens to the machine. Events are past tense.

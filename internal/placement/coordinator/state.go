@@ -11,7 +11,7 @@ func NewState(off Mutations) *metadata.State {
 		OldStores: off.OldStores, LostStores: off.LostStores, StaleSets: off.StaleSets, Inherit: off.Inherit,
 		StaleSplits: off.StaleSplits, Fence: off.Fence, ShardLimit: off.ShardLimit, Health: off.Health.Heir,
 		Require: off.Rules.Require, StopCopies: off.Rules.StopCopies, Successor: off.Rules.Successor,
-		Split: off.Rules.Split, Prefer: off.Rules.Prefer,
+		Split: off.Rules.Split, Prefer: off.Rules.Prefer, Names: off.Names,
 	})
 }
 

@@ -208,7 +208,7 @@ func (t *Type) followEdit(i uint32, old *Item) {
 		why = "it was paused"
 	case !t.Permits(i, owner):
 		why = "its new rule forbids its worker"
-	case !bytes.Equal(it.Data, old.Data) && !t.cluster.off.OldData:
+	case !bytes.Equal(it.Data, old.Data) && !t.cluster.off.Names.Data:
 		why = "its data has changed"
 		if t.Node(owner).Eligible() {
 			t.target[i] = owner
@@ -239,7 +239,7 @@ func (t *Type) takeNumber() uint32 {
 // name applies to the next one. So does that of the type, because the name may return under another number.
 func (t *Type) vacate(i uint32) {
 	it := t.Item(i)
-	if it == nil || !it.Deleted || t.owner[i] != 0 && !t.cluster.off.Vacate {
+	if it == nil || !it.Deleted || t.owner[i] != 0 && !t.cluster.off.Names.Vacate {
 		return
 	}
 	if t.owner[i] == 0 {

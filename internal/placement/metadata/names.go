@@ -127,7 +127,7 @@ func (n *Node) InClass(class int) bool { return class == 0 || n.classes&(1<<(cla
 // Permits reports whether the rule of a shard's name permits the member in a slot.
 func (t *Type) Permits(i, slot uint32) bool {
 	class := t.ClassOf(i)
-	return class == 0 || t.cluster.off.NameRule || t.Node(slot).InClass(class)
+	return class == 0 || t.cluster.off.Names.Rule || t.Node(slot).InClass(class)
 }
 
 func (t *Type) matchingClasses(labels selector.Labels) (set uint64) {

@@ -356,7 +356,12 @@ type Mutations struct {
 	Successor    bool // ignore require at a failover
 	Prefer       bool // ignore prefer at a failover
 	Split        bool // split shards on a forbidden node
-	Vacate       bool // free the number of a deleted name while it has an owner
-	NameRule     bool // ignore the rule of a name
-	OldData      bool // keep a grant when the data of its name changes
+	Names        NameMutations
+}
+
+// NameMutations are those of named types.
+type NameMutations struct {
+	Vacate bool // free the number of a deleted name while it has an owner
+	Rule   bool // ignore the rule of a name
+	Data   bool // keep a grant when the data of its name changes
 }

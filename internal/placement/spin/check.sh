@@ -80,5 +80,6 @@ check on-off-on lease.pml 'CHANGES=2 SET1=0 SET2=7' WITNESS
 check heir heir.pml '' WITNESS EARLY_UNCOUNT NO_HEIR_CHECK EVICT_HEIR
 check worker worker.pml '' WITNESS NO_SEEN ANY_STATE LATE_REPLY LISTS_WITHOUT_LEASE HELD_AFTER_ACK
 check worker-abort worker.pml 'ABORT' WITNESS
+check names names.pml '' WITNESS EARLY_VACATE HOLD_PREPARED SKIP_HANDOFF OLD_PREPARATION
 
 exit "$failed"

@@ -105,6 +105,9 @@ func report(o Options, r Result) string {
 	if o.workers {
 		keep = " -sim.workers"
 	}
+	if o.names || o.prepare {
+		keep = " -sim.names"
+	}
 	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./internal/testkit/faultsim -run TestSeeds -sim.seed=%d%s "+
 		"-sim.trace\n%s",
 		r.Seed, r.Violation, repeat, r.Seed, keep, end)
@@ -142,6 +145,9 @@ func TestSeeds(t *testing.T) {
 		}
 		if *simWorkers {
 			plain = withWorkers(*simSeed)
+		}
+		if *simNamed {
+			plain = withNames(*simSeed)
 		}
 		if *simRules {
 			plain = withRules(*simSeed)

@@ -20,7 +20,7 @@ const (
 )
 
 // workerCounts shows what a run has covered.
-type workerCounts struct{ changes, fenced, failed, replaced, resized, quarantined, outages int }
+type workerCounts struct{ changes, fenced, failed, replaced, resized, quarantined, outages, prepared int }
 
 // hold is a start of a shard.
 type hold struct {
@@ -38,10 +38,19 @@ func (w *world) useWorkers() {
 		},
 		answers: map[uint64]func(coordinator.WorkersAnswered){}, lastHold: map[uint32]hold{},
 	}
+	if w.opts.names {
+		w.workers.settings.MaxNames = simNames
+	}
+	if w.opts.prepare {
+		w.workers.settings.PrepareTimeout = lease
+	}
 }
 
 func (w *world) planWorkers() {
 	w.superviseWorkers()
+	if w.opts.names {
+		w.planNames()
+	}
 	for range 50 {
 		w.schedule(int64(faultsFrom+w.upTo(faultsTill-faultsFrom)), nil, w.disturbWorkers)
 	}
@@ -104,8 +113,9 @@ func (w *world) disturbWorkers() {
 		k.post(0, holder.HealthChecked{Unhealthy: "simulated"})
 		k.post(lasts, holder.HealthChecked{})
 	case 18:
-		w.ask(coordinator.PinShard{Type: workerType, Shard: shard, Node: k.member.Node}, nil)
-		w.soon(lasts, func() { w.ask(coordinator.PinShard{Type: workerType, Shard: shard}, nil) })
+		name := w.nameOf(uint32(shard))
+		w.ask(coordinator.PinShard{Type: workerType, Shard: shard, Node: k.member.Node, Name: name}, nil)
+		w.soon(lasts, func() { w.ask(coordinator.PinShard{Type: workerType, Shard: shard, Name: name}, nil) })
 	case 19:
 		kind := []string{protocol.RuleRequire, protocol.RulePrefer}[w.rng.IntN(2)]
 		rule := protocol.SetRule{Type: workerType, Rule: kind}
@@ -131,7 +141,7 @@ func (w *world) disturbWorkers() {
 			other.brokenUntil = w.now + int64(lasts/8)
 		}
 	default:
-		w.ask(coordinator.MoveShard{Type: workerType, Shard: shard, To: k.member.Node}, nil)
+		w.ask(coordinator.MoveShard{Type: workerType, Shard: shard, To: k.member.Node, Name: w.nameOf(uint32(shard))}, nil)
 	}
 }
 
@@ -161,12 +171,16 @@ func (w *world) followWorkers(s *metadata.State) {
 		}
 		w.judgeLastFault(e)
 	}
+	w.followNames(s)
 	w.judgeHolds()
 }
 
 // judgeHolds checks I38. A hold begins only in a step of its worker, and an owner changes only by an entry.
 func (w *world) judgeHolds() {
 	x, holders := &w.workers, map[uint32]*worker{}
+	if w.opts.names {
+		w.judgeNamedHolds()
+	}
 	for _, k := range x.all {
 		for _, g := range k.holder.Holds(k.now()) {
 			i := g.Shard()
@@ -188,7 +202,9 @@ func (w *world) judgeStart(k *worker, c holder.Start) {
 	if now != last && now.epoch <= last.epoch {
 		w.fail("I39", "%v starts %v after %v had epoch %d", k.member, c.Grant, last.by, last.epoch)
 	}
-	if int(c.Shards) != len(x.owners) {
+	if w.opts.names {
+		w.judgeNamedStart(k, c)
+	} else if int(c.Shards) != len(x.owners) {
 		w.fail("I39", "%v starts a shard of %d, and the type has %d", k.member, c.Shards, len(x.owners))
 	}
 	if last.by != now.by {
@@ -214,15 +230,22 @@ func (w *world) awaitsWorkers() bool {
 	for _, k := range x.all {
 		w.ask(coordinator.DrainType{Node: k.member.Node, Type: workerType}, nil)
 	}
-	held := 0
+	held, waiting, want := 0, 0, len(x.owners)
 	for _, k := range x.all {
-		held += len(k.holder.Holds(k.now()))
+		held, waiting = held+len(k.holder.Holds(k.now())), waiting+len(k.preparing)
 	}
-	if held == len(x.owners) && held > 0 {
-		return w.awaitsLastFault()
+	if w.opts.names {
+		want = w.placeableNames()
+		for i, r := range x.owners {
+			w.ask(coordinator.PinShard{Type: workerType, Shard: r.Shard, Name: w.nameOf(uint32(i))}, nil)
+		}
+	}
+	unannounced := slices.ContainsFunc(x.owners, func(r protocol.ShardRecord) bool { return r.Starting })
+	if held >= want && len(x.owners) > 0 && waiting == 0 && !unannounced {
+		return !w.opts.names && w.awaitsLastFault()
 	}
 	if w.now > x.settleBy {
-		w.fail("I40", "%d workers hold %d of %d shards: %v", len(x.all), held, len(x.owners), x.owners)
+		w.fail("I40", "%d workers hold %d of %d shards, and prepare %d: %v", len(x.all), held, want, waiting, x.owners)
 	}
 	return true
 }

@@ -16,6 +16,7 @@ import (
 // With Options.workers the cluster also has a worker type. Each worker runs the library's own
 // state machine, on a clock of its own. Its calls are lost, delayed and repeated on their way through a node to the
 // leader. worker_faults.go has its faults, and checks I38 to I40. worker_last_fault.go checks I43 and I44.
+// With Options.prepare, most workers prepare shards. I38 then also shows that this grants nothing (I47).
 
 const workerType sharding.TypeName = "poller"
 
@@ -37,11 +38,13 @@ type worldWorkers struct {
 
 // worker is one process.
 type worker struct {
-	w      *world
-	member sharding.Member
-	clock  clock
-	holder *holder.Holder
-	shards map[workerapi.Grant]bool // those that have been started and have not ended; true while they are stopping
+	w         *world
+	member    sharding.Member
+	zone      string
+	clock     clock
+	holder    *holder.Holder
+	shards    map[workerapi.Grant]bool  // those that have been started and have not ended; true while they are stopping
+	preparing map[uint32]holder.Prepare // those of them that have no grant yet
 
 	alive       bool
 	pausedUntil int64
@@ -71,11 +74,12 @@ func (w *world) startWorker(name sharding.NodeID) {
 	}
 	k := &worker{
 		w: w, member: identity.Member(workerType), alive: true, shards: map[workerapi.Grant]bool{},
+		zone: identity.Zone, preparing: map[uint32]holder.Prepare{},
 		// Most clocks are as fast or as slow as they may be.
 		clock: clock{offset: w.rng.Int64N(int64(time.Hour)), rate: 1 + maxDrift*float64(w.rng.IntN(3)-1)},
 		holder: holder.New(holder.Config{
 			Identity: identity, Nodes: len(w.nodes), Home: w.rng.IntN(len(w.nodes)), LeaveTimeout: 3 * time.Second,
-			Mutations: w.opts.holder,
+			Mutations: w.opts.holder, Prepare: w.opts.prepare && w.rng.IntN(5) > 0,
 		}),
 	}
 	x.all = append(x.all, k)
@@ -103,6 +107,9 @@ func (k *worker) step(ev holder.Event) {
 	w.steps++
 	if ended, is := ev.(holder.Ended); is {
 		delete(k.shards, ended.Grant)
+		if k.preparing[ended.Grant.Shard()].Grant == ended.Grant {
+			delete(k.preparing, ended.Grant.Shard())
+		}
 	}
 	commands := k.holder.Step(k.now(), ev)
 	if _, tick := ev.(holder.Tick); w.opts.Trace != nil && (len(commands) > 0 || !tick) {
@@ -144,6 +151,16 @@ func (k *worker) execute(c holder.Command) {
 		} else {
 			k.post(work, holder.Started{Grant: c.Grant})
 		}
+	case holder.Prepare:
+		k.shards[c.Grant], k.preparing[c.Grant.Shard()] = false, c
+		k.dieOf(c.Grant.Shard())
+		if w.now < k.brokenUntil {
+			k.end(0, c.Grant, errStart)
+		} else {
+			k.post(work+w.upTo(w.workerLease()/2), holder.Prepared{Grant: c.Grant})
+		}
+	case holder.Promote:
+		k.promote(c.Grant, work)
 	case holder.Stop:
 		k.end(work, c.Grant, nil)
 	case holder.Exit:
@@ -151,6 +168,22 @@ func (k *worker) execute(c holder.Command) {
 		if errors.Is(c.Err, holder.ErrReplaced) {
 			w.workers.counts.replaced++
 		}
+	}
+}
+
+// promote gives a grant to the code that has prepared its shard.
+func (k *worker) promote(g workerapi.Grant, work time.Duration) {
+	c := k.preparing[g.Shard()]
+	ending := k.shards[c.Grant]
+	delete(k.preparing, g.Shard())
+	delete(k.shards, c.Grant)
+	c.Grant, k.shards[g] = g, false
+	k.w.judgeStart(k, holder.Start(c))
+	k.w.workers.counts.prepared++
+	if ending {
+		k.end(0, g, errStart)
+	} else {
+		k.post(work, holder.Started{Grant: g})
 	}
 }
 

@@ -80,8 +80,9 @@ type Options struct {
 	// proxied makes the first type a proxy: see proxy.go. activates begins under the older version.
 	proxied, activates bool
 	// workers adds a worker type, and holder takes rules out of its workers: see workers.go.
-	workers bool
-	holder  holder.Mutations
+	workers        bool
+	names, prepare bool // that type is named; its workers prepare shards
+	holder         holder.Mutations
 	// otherEntry swaps Step and the direct calls of regions: see direct.go.
 	otherEntry bool
 	// record is given every command of every state machine: see record_test.go.
@@ -182,6 +183,7 @@ type world struct {
 	rules    worldRules
 	proxies  worldProxies
 	workers  worldWorkers
+	names    worldNames
 	probing  bool          // every message writes, and a refusal is a failure
 	probes   int           // open
 	askFor   time.Duration // longest deadline of the clients' asks
