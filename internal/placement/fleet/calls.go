@@ -151,13 +151,13 @@ func (f *Fleet) Reply(now, arrived sharding.Instant, who sharding.Member, c *wor
 	} else if t.Node(n).Forbidden {
 		r.Detail = "this worker gets no shards, because its name, zone and tags do not match the type's rule require"
 	}
-	s.told = r.Revision
+	s.told, s.preparing = r.Revision, nil
 	f.leases.Granted(who, now, r.Revision, arrived.Add(f.counted(s.lease)))
 	for _, i := range t.ShardsOf(n) {
 		g := workerapi.Grant{uint64(i), uint64(t.Epoch(i))}
 		switch {
 		case t.Owner(i) != n && t.Prepares(n):
-			r.Prepare = append(r.Prepare, g)
+			r.Prepare, s.preparing = append(r.Prepare, g), append(s.preparing, i)
 		case t.Owner(i) != n:
 		case t.State(i) == protocol.Homed:
 			r.Run = append(r.Run, g)

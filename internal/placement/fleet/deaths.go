@@ -130,10 +130,8 @@ func (f *Fleet) noteDeath(now sharding.Instant, n uint32, s *session) (quarantin
 	}
 	// It cannot have started a shard of which no reply has told it.
 	held := slices.DeleteFunc(t.ShardsOf(n), func(i uint32) bool {
-		if t.Owner(i) != n {
-			return !t.IsCopying(i) || t.ShardChangedAt(i) > s.told
-		}
-		return t.GrantedAt(i) > s.told
+		_, prepared := slices.BinarySearch(s.preparing, i)
+		return !prepared && (t.Owner(i) != n || t.GrantedAt(i) > s.told)
 	})
 	if !s.counted { // otherwise the round that had its expiry was lost
 		s.counted = true
@@ -154,8 +152,8 @@ func (f *Fleet) countDeath(now sharding.Instant, s *session, held []uint32) {
 		d.count++
 		d.at, d.worker, d.survived = now, s.member, max(s.calledAt.Sub(d.grantedAt), 0)
 		d.grant, d.preparing = f.t.GrantedAt(i), f.t.Cluster().MemberAt(f.t.Owner(i)) != s.member
-		if d.preparing {
-			d.survived, d.grantedAt = max(s.calledAt.Sub(f.shards.preparations[i].since), 0), now
+		if p := f.shards.preparations[i]; p != nil && d.preparing {
+			d.survived, d.grantedAt = max(s.calledAt.Sub(p.since), 0), now
 		}
 		d.sudden++
 		if d.survived >= s.lease {

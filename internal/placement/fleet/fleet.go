@@ -70,6 +70,8 @@ type session struct {
 	index  uint64 // of the entry that registered it
 	told   uint64 // the latest revision that a reply to it may have had
 
+	preparing []uint32 // the shards that the latest reply has told it to prepare, in order
+
 	since    sharding.Instant // it has been registered; a lease before the term, if it is adopted
 	calledAt sharding.Instant // or when the session began
 	adopted  bool             // it was registered when the term began

@@ -58,7 +58,7 @@ func (w *world) awaitsLastFault() bool {
 
 // poison makes a shard kill every worker that runs it, until some time.
 func (w *world) poison(shard uint32, until int64) {
-	w.logf("FAULT", nil, "shard %d kills its workers", shard)
+	w.logf("FAULT", nil, "shard %v kills its workers", shard)
 	w.workers.deadly, w.workers.deadlyUntil = shard, until
 	for _, k := range w.workers.all {
 		for _, g := range k.holder.Holds(k.now()) {
