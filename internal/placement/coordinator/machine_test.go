@@ -41,7 +41,7 @@ func registering(regions ...protocol.RegionInfo) *protocol.Register {
 
 // rig drives one machine by hand: entries commit when the test says so.
 type rig struct {
-	*testing.T
+	testing.TB
 	m     *Machine
 	at    sharding.Instant
 	index uint64
@@ -50,9 +50,9 @@ type rig struct {
 	modules *modules // if set, it answers the calls
 }
 
-func newRig(t *testing.T, cfg Config) *rig {
+func newRig(t testing.TB, cfg Config) *rig {
 	cfg.Self = who("x")
-	return &rig{T: t, m: New(cfg)}
+	return &rig{TB: t, m: New(cfg)}
 }
 
 func (r *rig) step(ev Event) []Command { return r.m.Step(r.at, ev) }

@@ -54,7 +54,7 @@ type testWorker struct {
 	loading   map[workerapi.Grant]sharding.Instant // when each preparation began
 }
 
-func newWorkerRig(t *testing.T, shards uint32, edit func(*protocol.WorkerSettings)) *workerRig {
+func newWorkerRig(t testing.TB, shards uint32, edit func(*protocol.WorkerSettings)) *workerRig {
 	r := &workerRig{rig: newRig(t, Config{}), settings: protocol.WorkerSettings{
 		Lease: workerLease.Milliseconds(), Timeout: 30_000, MaxShards: workerapi.MaxShards,
 	}}

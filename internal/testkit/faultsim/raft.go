@@ -529,7 +529,8 @@ func (r *raft) installed(from int, term, index, sterm uint64, data []byte) {
 		}
 	}
 	r.settle(func() {
-		if index <= r.commit {
+		// A late snapshot must not discard the entries after it, which the leader may have counted.
+		if index <= r.commit || index < d.last() && d.has(index) && d.termAt(index) == sterm {
 			answer(true)
 			return
 		}
