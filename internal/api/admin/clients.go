@@ -41,7 +41,7 @@ func (a *entityAPI) Routing(t sharding.TypeName) (httpapi.Routing, error) {
 	return httpapi.Routing{
 		Self: a.cluster.self.Node, Shards: r.Shards, Pages: r.Records, HTTP: r.HTTP,
 		Durable: a.durable[t], KeySeparator: r.KeySeparator,
-		Workers: r.Workers, Addresses: r.Addresses, Revision: r.Revision, Outdated: r.Outdated,
+		Workers: r.Workers, Named: r.Named, Addresses: r.Addresses, Revision: r.Revision, Outdated: r.Outdated,
 	}, nil
 }
 

@@ -30,6 +30,7 @@ type Routing struct {
 	KeySeparator string
 
 	Workers   bool                       // the owners are workers
+	Named     bool                       // their shards have names
 	Addresses map[sharding.Member]string // of workers; two may have one name for a moment
 	Revision  uint64                     // of the type's last change
 	Outdated  <-chan struct{}            // closed when the map of any type has advanced; nil if that is not known
@@ -67,23 +68,40 @@ func (s *Server) checkCluster(h http.Header) *problem.Error {
 	}
 }
 
-func (r *Routing) view(t sharding.TypeName) spec.RoutingView {
-	v := spec.RoutingView{
+func (r *Routing) emptyView(t sharding.TypeName) spec.RoutingView {
+	return spec.RoutingView{
 		Type: t, Shards: r.Shards, Nodes: []spec.OwnerView{}, Durable: r.Durable, KeySeparator: r.KeySeparator,
-		Owners: make([]int, r.Shards), Epochs: make([]sharding.Epoch, r.Shards), Revision: r.Revision,
+		Owners: []int{}, Epochs: []sharding.Epoch{}, Revision: r.Revision,
 	}
-	indexes := map[spec.OwnerView]int{{}: -1}
+}
+
+func (r *Routing) view(t sharding.TypeName) spec.RoutingView {
+	if r.Named {
+		return r.namedView(t, "")
+	}
+	v, owners := r.emptyView(t), ownerIndexes{}
+	v.Owners, v.Epochs = make([]int, r.Shards), make([]sharding.Epoch, r.Shards)
 	for shard := range v.Owners {
 		record := r.record(sharding.ShardID(shard))
-		owner := r.ownerView(record)
-		index, listed := indexes[owner]
-		if !listed {
-			index = len(v.Nodes)
-			indexes[owner], v.Nodes = index, append(v.Nodes, owner)
-		}
-		v.Owners[shard], v.Epochs[shard] = index, record.Epoch
+		v.Owners[shard], v.Epochs[shard] = owners.add(&v, r.ownerView(record)), record.Epoch
 	}
 	return v
+}
+
+// ownerIndexes has the positions in the nodes of a view.
+type ownerIndexes map[spec.OwnerView]int
+
+// add lists an owner once, and returns its index, or -1 if it is zero.
+func (indexes ownerIndexes) add(v *spec.RoutingView, owner spec.OwnerView) int {
+	if owner.Name == "" {
+		return -1
+	}
+	index, listed := indexes[owner]
+	if !listed {
+		index = len(v.Nodes)
+		indexes[owner], v.Nodes = index, append(v.Nodes, owner)
+	}
+	return index
 }
 
 // ownerView is zero if the shard has no owner. It keeps a worker's address out of the field http, to which clients send
@@ -106,10 +124,13 @@ func (r *Routing) record(shard sharding.ShardID) *protocol.ShardRecord {
 	return &r.Pages[int(shard)/size][int(shard)%size]
 }
 
-// owner returns the worker of a shard, or the node that serves it. It is "" if there is none, or if a client could not
-// be sent to that node.
+// owner returns the worker or node that serves a shard. It is "" if there is none, or if a client could not be sent to
+// that node. A node holds messages back while a shard starts or moves, but a worker would refuse them.
 func (r *Routing) owner(record *protocol.ShardRecord) sharding.NodeID {
 	serves := record.State == protocol.Homed || record.State == protocol.Moving
+	if r.Workers {
+		serves = record.State == protocol.Homed && !record.Starting && !record.Paused
+	}
 	if !serves || !r.Workers && r.HTTP[record.Owner.Node] == "" {
 		return ""
 	}

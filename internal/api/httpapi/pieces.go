@@ -144,7 +144,7 @@ func (p *pieces) fields(v reflect.Value, first bool) (none bool, err error) {
 			continue
 		}
 		name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
-		if name == "-" || options == "omitempty" && isEmpty(f) {
+		if name == "-" || options == "omitempty" && isEmpty(f) || options == "omitzero" && f.IsZero() {
 			continue
 		}
 		if !first {

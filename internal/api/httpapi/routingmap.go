@@ -36,6 +36,7 @@ var directRoutes = []route{{
 	summary: "Show the owners of a type's shards with their addresses, for clients that route",
 	query: []param{
 		{Name: "after", Doc: "a revision: wait until the map has a higher one"},
+		{Name: "changes", Doc: "list only what has changed since after, for a worker type", OneOf: []string{"1"}},
 		{Name: "timeout", Doc: "how long to wait with after, before answering 204: 1ms to 5m, default 30s"},
 	},
 	status:     200,
@@ -51,6 +52,7 @@ type sharedMap struct {
 	turn    chan struct{} // has an element while a request encodes
 	begun   atomic.Uint64 // counts the encodings
 	encoded atomic.Pointer[encodedMap]
+	history mapHistory
 
 	mu     sync.Mutex
 	change *mapChange // the latest, or nil
@@ -88,6 +90,13 @@ func (s *Server) routingMap(c *call) error {
 		found, _ = s.sharedMaps.LoadOrStore(t, &sharedMap{turn: make(chan struct{}, 1)})
 	}
 	m := found.(*sharedMap)
+	wantsChanges := c.query.Has("changes")
+	if wantsChanges {
+		if err := checkChanges(c, t, &r); err != nil {
+			return err
+		}
+		m.history.observe(&r) // it may be the client's revision
+	}
 	if c.query.Has("after") && r.Revision <= after {
 		err = s.awaitMap(c, m, t, &r, after, timeout)
 		if err != nil {
@@ -97,6 +106,22 @@ func (s *Server) routingMap(c *call) error {
 			return c.empty(http.StatusNoContent)
 		}
 	}
+	var prefix string
+	if c.scope != nil && r.Named {
+		prefix = c.scope.Prefix
+	}
+	if wantsChanges || prefix != "" { // no other request shares such an answer
+		var view spec.RoutingView
+		if wantsChanges {
+			m.history.observe(&r)
+			view = m.history.changes(t, after, prefix)
+			s.forgetDroppedMaps()
+		} else {
+			view = r.namedView(t, prefix)
+		}
+		view.Cluster = s.cluster()
+		return c.json(http.StatusOK, view)
+	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), defaultTimeout)
 	defer cancel()
 	text, err := s.encodeMap(ctx, m, t, &r)
@@ -104,6 +129,21 @@ func (s *Server) routingMap(c *call) error {
 		return s.withTypes(t, err)
 	}
 	c.sendShared(text)
+	return nil
+}
+
+func checkChanges(c *call, t sharding.TypeName, r *Routing) error {
+	switch {
+	case c.query.Get("changes") != "1":
+		return &problem.Error{
+			Kind: problem.BadRequest, Detail: "parameter changes is " + quote(c.query.Get("changes")) + ": want 1",
+		}
+	case !r.Workers:
+		return &problem.Error{
+			Kind: problem.BadRequest, Detail: "type " + quote(string(t)) + " is not a worker type",
+			Hint: `name a type that has entity = "worker"`,
+		}
+	}
 	return nil
 }
 
@@ -184,10 +224,10 @@ func (s *Server) watchMap(t sharding.TypeName, r *Routing) *mapChange {
 	go func() {
 		defer close(change.done)
 		idle := time.After(mapIdleTime)
-		for change.err == nil && change.next.Revision == change.from {
+		for looked := time.Now(); change.err == nil && change.next.Revision == change.from; looked = time.Now() {
 			select {
 			case <-change.next.Outdated: // by a change of any type
-				time.Sleep(mapPollInterval)
+				time.Sleep(mapPollInterval - time.Since(looked))
 				change.next, change.err = s.node.Routing(t)
 			case <-s.watches.ending.Done():
 				change.err = errWatchesEnd

@@ -43,7 +43,7 @@ func checkScope(scope *config.Scope, c *call) *problem.Error {
 			denied.Hint = "pass a prefix that begins with it"
 		}
 	case "POST /entities/{type}", "POST /batches/{type}": // call.confine checks each line
-	case "GET /cluster/map/{type}": // it has no IDs
+	case "GET /cluster/map/{type}": // it has no IDs, and routingMap leaves out the names of others
 	default:
 		return outOfScope("requests for entities")
 	}

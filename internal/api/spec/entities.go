@@ -87,6 +87,27 @@ type RoutingView struct {
 	KeySeparator string `json:"key_separator,omitempty"`
 	// Revision rises whenever the type's map changes. Those of different nodes can be compared.
 	Revision uint64 `json:"revision"`
+	// Names is present for a type with named shards. Shards is then 1, and that shard has no owner.
+	Names []ShardOwnerView `json:"names,omitzero"`
+	// Changes answers ?changes=1. Owners and Epochs are then empty, and Shards counts all numbers.
+	Changes *MapChangesView `json:"changes,omitempty"`
+}
+
+// MapChangesView has what has changed in the map of a worker type.
+type MapChangesView struct {
+	Since     uint64           `json:"since"` // a revision; 0: this is the whole map
+	Named     bool             `json:"named,omitempty"`
+	Shards    []ShardOwnerView `json:"shards"`
+	Addresses []string         `json:"addresses,omitzero"` // of all workers; absent if those have not changed
+}
+
+// ShardOwnerView is a shard of a worker type.
+type ShardOwnerView struct {
+	Shard  sharding.ShardID `json:"shard"`
+	Name   string           `json:"name,omitempty"`
+	Paused bool             `json:"paused,omitempty"`
+	Owner  int              `json:"owner"` // an index into the map's nodes; -1: no worker serves it now
+	Epoch  sharding.Epoch   `json:"epoch"`
 }
 
 // OwnerView is a node or a worker that owns shards.

@@ -17,6 +17,7 @@ type Routes struct {
 	// Workers says that it is a worker type. Then HTTP is nil, and Addresses has every worker's address, or "". Two
 	// processes may have one name for a moment.
 	Workers   bool
+	Named     bool // its shards have names
 	Addresses map[sharding.Member]string
 
 	Revision uint64          // of the last update of the map that has changed the type; 0 until the node has it

@@ -88,6 +88,7 @@ func (p *Plane) workerRoutes(t sharding.TypeName) (*Routes, error) {
 			workers, _ := p.session.Workers(t)
 			r.Shards, r.Records, r.Revision = p.session.NumShards(t), p.session.Snapshot(t), p.session.TypeRevision(t)
 			r.Workers, r.Addresses = true, make(map[sharding.Member]string, len(workers))
+			r.Named = p.session.IsNamed(t)
 			for _, w := range workers {
 				r.Addresses[w.Member] = w.Address
 			}
