@@ -21,6 +21,11 @@ const (
 	ownersMaxAge = 10 * time.Second
 )
 
+// ErrNoShard is the error of [Client.Owner] for a named shard that is unknown or paused.
+var ErrNoShard = errors.New("the shard is unknown or paused")
+
+var errNoOwner = errors.New("the key's shard has no owner")
+
 // Owner is the worker or node that owns a shard.
 type Owner struct {
 	Name    sharding.NodeID
@@ -32,15 +37,18 @@ type Owner struct {
 // Owner returns the owner of a key's shard, for a type of any kind. It answers from a cached map, also while no node
 // does, so the owner may have changed: if it refuses a request or is unreachable, call [Client.RefreshOwner].
 //
-// While the shard has no owner, Owner waits until the deadline of ctx, or for 30 seconds. The error is then
-// [sharding.ErrUnavailable].
+// While the shard has no owner, or a worker starts or stops it, Owner waits until the deadline of ctx, or for 30
+// seconds. The error is then [sharding.ErrUnavailable].
+//
+// If the type has named shards, the key is the name. The error is [ErrNoShard] if a fresh map does not have that name,
+// or has it paused.
 func (c *Client) Owner(ctx context.Context, t sharding.TypeName, key string) (Owner, error) {
 	o := c.ownersOf(t)
 	if m := o.current.Load(); m != nil && c.life.Err() == nil {
 		if time.Since(m.checked) > ownersMaxAge {
 			o.refresh()
 		}
-		if owner, found := m.owner(key); found {
+		if owner, err := m.owner(t, key); err == nil {
 			return owner, nil
 		}
 	}
@@ -52,7 +60,7 @@ func (c *Client) Owner(ctx context.Context, t sharding.TypeName, key string) (Ow
 func (c *Client) RefreshOwner(ctx context.Context, t sharding.TypeName, key string) (Owner, error) {
 	o := c.ownersOf(t)
 	expired := time.After(time.Until(deadlineOf(ctx)))
-	why := "no node has answered with the shard map"
+	began, why := time.Now(), "no node has answered with the shard map"
 	for {
 		f := o.refresh()
 		select {
@@ -60,11 +68,12 @@ func (c *Client) RefreshOwner(ctx context.Context, t sharding.TypeName, key stri
 			if f.err != nil {
 				return Owner{}, f.err
 			}
-			owner, found := o.current.Load().owner(key)
-			if found {
-				return owner, nil
+			m := o.current.Load()
+			owner, err := m.owner(t, key)
+			if err == nil || errors.Is(err, ErrNoShard) && !m.checked.Before(began) { // an earlier fetch may miss a put
+				return owner, err
 			}
-			why = fmt.Sprintf("shard %d has no owner", owner.Shard)
+			why = err.Error()
 			continue
 		case <-ctx.Done():
 		case <-expired:
@@ -90,8 +99,9 @@ type owners struct {
 
 type ownerMap struct {
 	*shardMap
+	names   map[string]namedShard
 	fetched time.Time
-	checked time.Time // when a node last had nothing newer
+	checked time.Time // the start of the last fetch that succeeded
 }
 
 type ownersFetch struct {
@@ -107,14 +117,23 @@ func (c *Client) ownersOf(t sharding.TypeName) *owners {
 	return found.(*owners)
 }
 
-func (m *ownerMap) owner(key string) (owner Owner, found bool) {
-	owner.Shard = sharding.ShardOfEntity(key, m.KeySeparator, uint32(m.Shards))
-	index := m.Owners[owner.Shard]
-	if index < 0 {
-		return owner, false
+// owner returns errNoOwner if there may soon be one, and otherwise an error that matches ErrNoShard.
+func (m *ownerMap) owner(t sharding.TypeName, key string) (Owner, error) {
+	s, known := m.names[key]
+	switch {
+	case m.Names == nil:
+		s.Shard = sharding.ShardOfEntity(key, m.KeySeparator, uint32(m.Shards))
+		s.Owner, s.Epoch = m.Owners[s.Shard], m.Epochs[s.Shard]
+	case !known:
+		return Owner{}, &callError{fmt.Sprintf("type %s has no shard %q: put it first", t, key), ErrNoShard}
+	case s.Paused:
+		return Owner{}, &callError{fmt.Sprintf("shard %q of type %s is paused: resume it", key, t), ErrNoShard}
 	}
-	n := m.Nodes[index]
-	return Owner{n.Name, cmp.Or(n.Address, n.HTTP), owner.Shard, m.Epochs[owner.Shard]}, true
+	if s.Owner < 0 {
+		return Owner{}, errNoOwner
+	}
+	n := m.Nodes[s.Owner]
+	return Owner{n.Name, cmp.Or(n.Address, n.HTTP), s.Shard, s.Epoch}, nil
 }
 
 // refresh starts a fetch unless one is running, and returns it.
@@ -140,7 +159,7 @@ func (o *owners) refresh() *ownersFetch {
 }
 
 func (o *owners) fetch(spread string) error {
-	r := request{target: "/cluster/map/" + segment(string(o.typ))}
+	began, r := time.Now(), request{target: "/cluster/map/" + segment(string(o.typ))}
 	m, err := getPage(context.Background(), o.client, o.typ, spread, r, func(body []byte) *shardMap {
 		var m shardMap
 		if json.Unmarshal(body, &m) != nil || !m.valid() {
@@ -151,9 +170,12 @@ func (o *owners) fetch(spread string) error {
 	if err != nil {
 		return err
 	}
-	next := &ownerMap{m, time.Now(), time.Now()}
+	next := &ownerMap{m, make(map[string]namedShard, len(m.Names)), time.Now(), began}
+	for _, s := range m.Names {
+		next.names[s.Name] = s
+	}
 	if old := o.current.Load(); old != nil && m.isOlderThan(old.shardMap) && time.Since(old.fetched) < epochMemory {
-		next.shardMap, next.fetched = old.shardMap, old.fetched
+		next.shardMap, next.names, next.fetched = old.shardMap, old.names, old.fetched
 	}
 	o.current.Store(next)
 	return nil

@@ -93,3 +93,31 @@ func TestOwnerOfAnEntityFollowsItsShardKey(t *testing.T) {
 		}
 	})
 }
+
+func TestOwnerOfANamedShard(t *testing.T) {
+	inCluster(t, nil, func(t *testing.T, c *cluster) {
+		setNames := func(revision int, names string) {
+			c.set(func() {
+				c.shardMap = fmt.Sprintf(`{"shards":1,"owners":[-1],"epochs":[0],"revision":%d,"names":[%s],
+					"nodes":[{"name":"w1","http":"","address":"w1:9"}]}`, revision, names)
+			})
+		}
+		setNames(1, "")
+		_, err := c.Owner(t.Context(), "t", "new")
+		assert.ErrorIs(t, err, client.ErrNoShard)
+
+		setNames(2, `{"name":"new","shard":7,"owner":0,"epoch":3},{"name":"starting","shard":1,"owner":-1},
+			{"name":"paused","shard":2,"owner":-1,"paused":true}`)
+		owner, err := c.Owner(t.Context(), "t", "new")
+		require.NoError(t, err)
+		assert.Equal(t, client.Owner{Name: "w1", Address: "w1:9", Shard: 7, Epoch: 3}, owner)
+		for name, want := range map[string]error{
+			"paused": client.ErrNoShard, "other": client.ErrNoShard, "starting": sharding.ErrUnavailable,
+		} {
+			began := time.Now()
+			_, err = c.Owner(t.Context(), "t", name)
+			assert.ErrorIs(t, err, want)
+			assert.Equal(t, name == "starting", time.Since(began) > 200*time.Millisecond, "%s waits", name)
+		}
+	})
+}

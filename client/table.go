@@ -206,11 +206,22 @@ type shardMap struct {
 
 	KeySeparator string `json:"key_separator"`
 	Revision     uint64 `json:"revision"`
+
+	Names []namedShard `json:"names"` // nil unless the shards have names
+}
+
+type namedShard struct {
+	Name   string           `json:"name"`
+	Shard  sharding.ShardID `json:"shard"`
+	Owner  int              `json:"owner"`
+	Epoch  sharding.Epoch   `json:"epoch"`
+	Paused bool             `json:"paused"`
 }
 
 func (m *shardMap) valid() bool {
 	return m.Shards > 0 && len(m.Owners) == m.Shards && len(m.Epochs) == m.Shards &&
-		!slices.ContainsFunc(m.Owners, func(i int) bool { return i < -1 || i >= len(m.Nodes) })
+		!slices.ContainsFunc(m.Owners, func(i int) bool { return i < -1 || i >= len(m.Nodes) }) &&
+		!slices.ContainsFunc(m.Names, func(s namedShard) bool { return s.Owner >= len(m.Nodes) })
 }
 
 // fetch asks one node after the other until it has a map and knows whether the type is durable. Errors are left to the

@@ -402,6 +402,8 @@ class AsyncClient:
 
         It answers from a cached map, also while no node does. If the owner refuses a request or is unreachable, ask
         again with `refresh`, which fetches the map first. Concurrent calls share a fetch.
+
+        If the type has named shards, the key is the name. It raises `Rejected` if that is unknown or paused.
         """
         deadline = self._begin(type, None, timeout, None, True).deadline
         if type not in self._owners:

@@ -172,6 +172,20 @@ class OwnerTest(unittest.TestCase):
         self.assertEqual((owners, self.node.fetches), ({Owner("w1", "w1:9", 0, 5)}, 2))
         self.assertEqual([self.client.owner("t", "a", refresh=True).name for _ in range(2)], ["w2", "w2"])
 
+    def test_the_key_of_a_named_type_is_the_name(self) -> None:
+        names = [
+            {"name": "new", "shard": 7, "owner": 0, "epoch": 3},
+            {"name": "starting", "shard": 1, "owner": -1, "epoch": 1},
+            {"name": "paused", "shard": 2, "owner": -1, "epoch": 1, "paused": True},
+        ]
+        view = {**owned_by("w1", 1), "owners": [-1]}
+        self.node.maps = [{**view, "names": []}, {**view, "names": names}]
+        self.assertRaises(Rejected, self.client.owner, "t", "new")
+        self.assertEqual(self.client.owner("t", "new"), Owner("w1", "w1:9", 7, 3))
+        self.assertRaises(Rejected, self.client.owner, "t", "paused")
+        self.assertEqual(self.node.fetches, 3)
+        self.assertRaises(Unavailable, self.client.owner, "t", "starting", timeout=0.5)
+
     def test_errors(self) -> None:
         for view in (owned_by("", 4), {"shards": 0}):
             self.node.maps = [view]

@@ -179,6 +179,23 @@ test("an owner is cached until refreshed, and never goes back", async (t) => {
   await assert.rejects(client.owner("t", "a"), /closed/);
 });
 
+test("the key of a named type is the name", async (t) => {
+  const node = await MockNode.start(t);
+  const client = connect(t, [node]);
+  const view = { shards: 1, revision: 1, nodes: [{ name: "w1", address: "w1:9" }], owners: [-1], epochs: [0] };
+  node.map = reply({ ...view, names: [] });
+  await assert.rejects(client.owner("t", "new"), BadRequestError);
+  const names = [
+    { name: "new", shard: 7, owner: 0, epoch: 3 },
+    { name: "starting", shard: 1, owner: -1, epoch: 1 },
+    { name: "paused", shard: 2, owner: -1, epoch: 1, paused: true },
+  ];
+  node.map = reply({ ...view, names });
+  assert.deepEqual(await client.owner("t", "new"), { name: "w1", address: "w1:9", shard: 7, epoch: 3 });
+  await assert.rejects(client.owner("t", "paused"), BadRequestError);
+  await assert.rejects(client.owner("t", "starting", { timeout: 500 }), { name: "NotDoneError" });
+});
+
 test("owner fails without an owner, a map or the type", async (t) => {
   const node = await MockNode.start(t);
   const client = connect(t, [node]);

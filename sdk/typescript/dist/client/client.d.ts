@@ -92,6 +92,7 @@ export declare class Client {
     /**
      * Returns the worker or node that owns a key's shard, and waits while there is none. It answers from a cached map,
      * also while no node does. If the owner refuses a request or is unreachable, ask again with `refresh`.
+     * If the type has named shards, the key is the name. It throws `BadRequestError` if that is unknown or paused.
      */
     owner(type: string, key: string, options?: OwnerOptions): Promise<Owner>;
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */

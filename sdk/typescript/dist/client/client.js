@@ -126,6 +126,7 @@ export class Client {
     /**
      * Returns the worker or node that owns a key's shard, and waits while there is none. It answers from a cached map,
      * also while no node does. If the owner refuses a request or is unreachable, ask again with `refresh`.
+     * If the type has named shards, the key is the name. It throws `BadRequestError` if that is unknown or paused.
      */
     async owner(type, key, options = {}) {
         const path = `/cluster/map/${segment(checkName(type, "a type"))}`;

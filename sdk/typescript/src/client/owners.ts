@@ -32,6 +32,15 @@ interface View {
   nodes: { name: string; http?: string; address?: string }[] | null;
   owners: number[];
   epochs: number[];
+  names?: NamedShard[];
+}
+
+interface NamedShard {
+  name: string;
+  shard: number;
+  owner: number;
+  epoch: number;
+  paused?: boolean;
 }
 
 /** The map of one type. */
@@ -40,8 +49,10 @@ export class Owners {
   readonly #get: () => Promise<unknown>;
   readonly #closed: AbortSignal;
   #view: View | undefined;
+  /** Undefined unless the shards have names. */
+  #names: Map<string, NamedShard> | undefined;
   #fetchedAt = -Infinity;
-  /** When a node last had nothing newer. */
+  /** The start of the last fetch that succeeded. */
   #checkedAt = -Infinity;
   /** For the next request. */
   #readyAt = -Infinity;
@@ -57,7 +68,8 @@ export class Owners {
     const cached = refresh || this.#closed.aborted ? undefined : this.#find(key);
     if (cached && performance.now() - this.#checkedAt > MAX_AGE_MS) void this.#refresh();
     if (cached) return cached;
-    const deadline = performance.now() + timeout;
+    const began = performance.now();
+    const deadline = began + timeout;
     const signals = [signal, this.#closed];
     let reason = "no node has answered with the shard map";
     while (performance.now() < deadline && !signals.some((each) => each?.aborted)) {
@@ -68,6 +80,7 @@ export class Owners {
       if (outcome.error instanceof BadRequestError) throw outcome.error;
       const owner = outcome.error ? undefined : this.#find(key);
       if (owner) return owner;
+      if (!outcome.error && this.#checkedAt >= began) this.#checkName(key); // an earlier fetch may miss a put
       reason = outcome.error?.message ?? "the key's shard has no owner";
     }
     const cause = signals.find((each) => each?.aborted)?.reason;
@@ -77,10 +90,19 @@ export class Owners {
   #find(key: string): Owner | undefined {
     if (!this.#view) return undefined;
     const { nodes, owners, epochs, key_separator: separator } = this.#view;
-    const shard = shardOf(key, owners.length, separator);
-    const node = nodes?.[owners[shard] ?? -1];
+    const hashed = (shard: number) => ({ shard, owner: owners[shard] ?? -1, epoch: epochs[shard] ?? 0 });
+    const found = this.#names ? this.#names.get(key) : hashed(shardOf(key, owners.length, separator));
+    const node = found && nodes?.[found.owner];
     if (!node) return undefined;
-    return { name: node.name, address: node.address || node.http || "", shard, epoch: epochs[shard] ?? 0 };
+    return { name: node.name, address: node.address || node.http || "", shard: found.shard, epoch: found.epoch };
+  }
+
+  #checkName(key: string): void {
+    if (!this.#names) return;
+    const found = this.#names.get(key);
+    const name = JSON.stringify(key);
+    if (!found) throw new BadRequestError(`type ${this.#type} has no shard ${name}: put it first`);
+    if (found.paused) throw new BadRequestError(`shard ${name} of type ${this.#type} is paused: resume it`);
   }
 
   /** Starts a fetch unless one is running. It never rejects. */
@@ -96,13 +118,15 @@ export class Owners {
 
   async #fetch(): Promise<undefined> {
     await pause(Math.max(this.#readyAt - performance.now(), 0), [this.#closed]);
+    const began = performance.now();
     const view = await this.#get();
     if (!isView(view)) throw new NotDoneError("the answer is not a shard map: check the address");
     const old = this.#view;
     const lags = old && old.cluster === view.cluster && view.revision < old.revision;
-    this.#checkedAt = performance.now();
+    this.#checkedAt = began;
     if (lags && this.#checkedAt - this.#fetchedAt < EPOCHS_MS) return;
     this.#view = view;
+    this.#names = view.names && new Map(view.names.map((each) => [each.name, each]));
     this.#fetchedAt = this.#checkedAt;
   }
 }
