@@ -52,6 +52,9 @@ func TestMain(m *testing.M) {
 	if os.Getenv(workerEnv) != "" {
 		os.Exit(runWorkers())
 	}
+	if os.Getenv(serverEnv) != "" {
+		os.Exit(runServer())
+	}
 	// Tests mostly wait for their clusters, so more run at once than there are processors, unless -parallel is given.
 	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
 		panic(err)

@@ -348,6 +348,6 @@ func TestJSONIsDocumented(t *testing.T) {
 		}
 	}
 	walk(newRootCommand())
-	assert.Equal(t, []string{"config example", "dev", "run", "tls copy", "worker run", "worker supervise"}, without,
-		"docs/reference/cli.md lists those without --json, unless they are hidden")
+	want := []string{"config example", "dev", "run", "tls copy", "worker route", "worker run", "worker supervise"}
+	assert.Equal(t, want, without, "docs/reference/cli.md lists those without --json, unless they are hidden")
 }

@@ -32,7 +32,7 @@ func NewCommand() *cobra.Command {
 		RunE: func(*cobra.Command, []string) error { return supervisor.Serve() },
 	}
 	return command.NewGroup("worker", "Create and run processes that own shards of a worker type",
-		newNewCommand(), newRunCommand(), supervise)
+		newNewCommand(), newRunCommand(), newRouteCommand(), supervise)
 }
 
 func newRunCommand() *cobra.Command {

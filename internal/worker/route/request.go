@@ -1,0 +1,254 @@
+package route
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptrace"
+	"net/http/httputil"
+	"net/url"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/droverhq/drover/internal/base/keyrule"
+)
+
+const (
+	// A body is buffered, and so can be repeated, if it has at most maxBody bytes and all have at most maxBodies.
+	maxBody   = 1 << 20
+	maxBodies = 64 << 20
+	// A refused request is repeated when its shard changes, and otherwise with a backoff.
+	minBackoff = 20 * time.Millisecond
+	maxBackoff = time.Second
+	// nameDelay is how long an edit of the names may take to reach a node. A name is unknown or paused if a node still
+	// says so after that. If none answers within nameTimeout, the router cannot tell.
+	nameDelay   = 200 * time.Millisecond
+	nameTimeout = 3 * time.Second
+	bufferSize  = 32 << 10
+)
+
+// unescaped matches what a path must not contain. Given any of it, net/url decodes all other escapes, such as %2F.
+var unescaped = regexp.MustCompile(`[^\w.~!$&'()*+,;=:@\[\]%/-]+`)
+
+// request is a client's request. It is the transport of its own ReverseProxy.
+type request struct {
+	router *Router
+	w      http.ResponseWriter
+	in     *http.Request
+	key    string // or "", which any server takes
+
+	buffered []byte // the body, or its start if it is streamed
+	streamed bool
+	reserved int64 // of Router.bodies
+
+	conn    *conn // of the current attempt, or nil
+	written int64 // to conn before that attempt
+}
+
+type requestKey struct{}
+
+// ServeHTTP routes a client's request.
+func (r *Router) ServeHTTP(w http.ResponseWriter, in *http.Request) {
+	if in.URL.RawPath != "" {
+		in.URL.RawPath = unescaped.ReplaceAllStringFunc(in.URL.RawPath, url.PathEscape)
+	}
+	key, err := r.cfg.Key.Key(in)
+	switch {
+	case in.Method == http.MethodConnect:
+		r.refuse(w, errBadRequest, "CONNECT is not supported")
+		return
+	case err != nil:
+		r.refuse(w, errBadRequest, err.Error())
+		return
+	}
+	if upgrade := in.Header["Upgrade"]; upgrade != nil && !strings.EqualFold(upgrade[0], "websocket") {
+		delete(in.Header, "Upgrade") // another protocol, such as h2c, could carry requests for other keys
+	}
+	q := &request{router: r, w: w, in: in, key: key}
+	if in.ContentLength != 0 {
+		defer func() { r.bodies.Release(q.reserved) }()
+		if q.readBody() != nil {
+			r.refuse(w, errBadRequest, errBadRequest.Error())
+			return
+		}
+		in = new(*in)
+		in.Body = io.NopCloser(in.Body) // from Go 1.27, ReverseProxy closes it, which waits for a client that pauses
+	}
+	proxy := httputil.ReverseProxy{
+		Rewrite: q.rewrite, Transport: q, ErrorHandler: q.fail, ErrorLog: quiet, BufferPool: &buffers,
+	}
+	proxy.ServeHTTP(w, in)
+}
+
+// readBody buffers the body if there is room. One of unknown length is read until it ends or proves too large.
+func (q *request) readBody() (err error) {
+	size := q.in.ContentLength
+	if size < 0 {
+		size = maxBody
+	}
+	if size > maxBody || !q.router.bodies.TryAcquire(size) {
+		q.streamed = true
+		return nil
+	}
+	q.reserved = size
+	if q.in.ContentLength > 0 {
+		q.buffered = make([]byte, size)
+		_, err = io.ReadFull(q.in.Body, q.buffered)
+		return err
+	}
+	q.buffered, err = io.ReadAll(io.LimitReader(q.in.Body, maxBody+1))
+	q.streamed, q.reserved = len(q.buffered) > maxBody, min(size, int64(cap(q.buffered)))
+	q.router.bodies.Release(size - q.reserved)
+	return err
+}
+
+// rewrite appends the client to X-Forwarded-For. The other forwarding headers of a load balancer stay.
+func (q *request) rewrite(r *httputil.ProxyRequest) {
+	keep := func(names ...string) {
+		for _, name := range names {
+			if values, has := r.In.Header[name]; has {
+				r.Out.Header[name] = values
+			}
+		}
+	}
+	maps.DeleteFunc(r.Out.Header, func(name string, _ []string) bool { return keyrule.IsReserved(name) })
+	keep("X-Forwarded-For")
+	r.SetXForwarded()
+	keep("Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto")
+	delete(r.Out.Header, "Expect") // net/http answers it when the body is read
+	r.Out.URL.Scheme = "http"
+	r.Out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops the parameters that it cannot parse
+	if q.key != "" {
+		r.Out.Header["Drover-Key"] = []string{url.PathEscape(q.key)}
+	}
+}
+
+// RoundTrip returns the response of the key's server.
+func (q *request) RoundTrip(out *http.Request) (*http.Response, error) {
+	httptrace.ContextClientTrace(out.Context()).GotConn = q.gotConn // ReverseProxy has made the trace for this request
+	res, err := q.route(out.WithContext(context.WithValue(out.Context(), requestKey{}, q)))
+	if q.streamed { // the server may go on reading while it responds, or never read the rest
+		_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
+	}
+	if err == nil && res.StatusCode == http.StatusSwitchingProtocols {
+		return res, nil
+	}
+	if q.streamed || q.router.stopping.Load() {
+		q.w.Header().Set("Connection", "close")
+	}
+	q.w.Header()["Content-Type"] = nil // otherwise net/http guesses a missing one
+	return res, err
+}
+
+// route waits for a server, and tries again for as long as none has run the request and its time lasts.
+func (q *request) route(out *http.Request) (*http.Response, error) {
+	r, ctx, began := q.router, out.Context(), time.Now()
+	var missing time.Time // since when the name has been unknown or paused
+	for backoff := time.Duration(0); ; {
+		to, confirmed := r.table.find(q.key)
+		pause := r.cfg.WaitTimeout
+		switch to.err {
+		case nil:
+			if backoff > 0 {
+				r.repeated.Add(1)
+				out = out.Clone(ctx) // the transport may still be reading the previous one
+			}
+			res, err := q.send(out, to)
+			if !errors.Is(err, errUnavailable) || q.streamed {
+				return res, err
+			}
+			backoff = min(max(2*backoff, minBackoff), maxBackoff)
+			pause, missing = backoff/2+rand.N(backoff/2), time.Time{}
+		case errUnavailable:
+			missing = time.Time{}
+		case errUnknownName, errPaused:
+			if missing.IsZero() {
+				missing = time.Now()
+			}
+			if confirmed.Sub(missing) > nameDelay {
+				return nil, to.err
+			} else if time.Since(missing) > nameTimeout {
+				return nil, errUnavailable
+			}
+			pause = nameDelay / 2
+		default:
+			return nil, to.err
+		}
+		left := r.cfg.WaitTimeout - time.Since(began)
+		if left <= 0 {
+			return nil, errUnavailable
+		}
+		if err := r.table.await(ctx, q.key, to, min(pause, left)); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// send makes one attempt. The error is errUnavailable only if the server has not run the request.
+func (q *request) send(out *http.Request, to target) (*http.Response, error) {
+	out.URL.Host, q.conn = to.address, nil
+	if q.key != "" {
+		out.Header["Drover-Epoch"] = []string{to.epoch}
+	}
+	switch {
+	case q.streamed:
+		out.Body = io.NopCloser(io.MultiReader(bytes.NewReader(q.buffered), out.Body))
+	case out.Body != nil:
+		out.Body, out.Trailer = io.NopCloser(bytes.NewReader(q.buffered)), q.in.Trailer
+	}
+	res, err := q.router.transport.RoundTrip(out)
+	switch {
+	case err == nil && res.StatusCode == http.StatusMisdirectedRequest:
+		res.Body.Close()
+		return nil, errUnavailable
+	case err == nil:
+		q.router.answered.Add(1)
+		return res, nil
+	case out.Context().Err() != nil: // the transport may still be writing
+		return nil, errInterrupted
+	case !q.wasWritten():
+		return nil, errUnavailable
+	case q.conn.timedOut.Load():
+		return nil, errTimeout
+	}
+	return nil, errInterrupted
+}
+
+func (q *request) gotConn(info httptrace.GotConnInfo) {
+	q.conn = info.Conn.(*conn)
+	q.written = q.conn.written.Load()
+}
+
+// wasWritten reports whether any byte of the current attempt has left the router.
+func (q *request) wasWritten() bool { return q.conn != nil && q.conn.written.Load() > q.written }
+
+// preventReplay is Transport.Proxy, which runs before each of the transport's own attempts. After a reused connection
+// breaks, that would repeat a GET, or anything with an Idempotency-Key, although the server may have run it.
+func preventReplay(out *http.Request) (*url.URL, error) {
+	if out.Context().Value(requestKey{}).(*request).wasWritten() {
+		return nil, errInterrupted
+	}
+	return nil, nil
+}
+
+func (q *request) fail(w http.ResponseWriter, out *http.Request, err error) {
+	if out.Context().Err() != nil { // the client has gone
+		panic(http.ErrAbortHandler)
+	}
+	f, _ := errors.AsType[failure](err)
+	q.router.refuse(w, f, f.Error())
+}
+
+// bufferPool implements httputil.BufferPool.
+type bufferPool struct{ pool sync.Pool }
+
+var buffers = bufferPool{sync.Pool{New: func() any { return new([bufferSize]byte) }}}
+
+func (p *bufferPool) Get() []byte  { return p.pool.Get().(*[bufferSize]byte)[:] }
+func (p *bufferPool) Put(b []byte) { p.pool.Put((*[bufferSize]byte)(b)) }
