@@ -145,7 +145,7 @@ func TestAFollowerTellsOfTheLeadersEnd(t *testing.T) {
 	assert.Equal(t, "The previous owner is no longer available. Strategy mine.wasm made the decision.", e.Why)
 	assert.Equal(t, []Flow{{"a", "b", 150}, {"a", "c", 151}}, e.Flows)
 	assert.Len(t, e.Shards, mostListed)
-	assert.Equal(t, Step{1, "a", "b", "room"}, e.Shards[1])
+	assert.Equal(t, Step{Shard: 1, From: "a", To: "b", Reason: "room"}, e.Shards[1])
 	assert.Equal(t, []Share{{"b", 0}, {"c", 0}}, e.Decision.Before)
 	assert.EqualValues(t, "b", e.Decision.Leader)
 	assert.Contains(t, e.Decision.Record, "sha256:02")

@@ -95,7 +95,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// The client token allows entities and the map for routing, and no other route that needs a token.
+// The client token allows entities, named shards and the map for routing, and no other route that needs a token.
 func TestClientToken(t *testing.T) {
 	s := open(t, &httpapitest.Node{}, func(c *config.HTTP) { c.ClientToken = clientToken })
 	for _, route := range httpapi.Routes() {
@@ -103,7 +103,7 @@ func TestClientToken(t *testing.T) {
 		path := strings.NewReplacer("{type}", "counter", "{shard}", "1", "{id}", "a").Replace(pattern)
 		isPublic := send(s, method, path, "{}").Code != 401
 		allowed := strings.HasPrefix(pattern, "/entities/") || pattern == "/batches/{type}" ||
-			pattern == "/cluster/map/{type}" || strings.HasPrefix(pattern, "/indexes/")
+			pattern == "/cluster/map/{type}" || strings.HasPrefix(pattern, "/indexes/") || pattern == "/shards/{type}"
 		assert.False(t, isPublic && allowed, "%s needs a token even if only the client token is set", route)
 		w := send(s, method, path, "{}", "Authorization", "Bearer "+clientToken)
 		assert.NotEqual(t, 401, w.Code, route)

@@ -49,7 +49,7 @@ func checkScope(scope *config.Scope, c *call) *problem.Error {
 		if scope.ReadOnly && route.method != http.MethodGet {
 			return outOfScope("reading")
 		}
-	case "GET /cluster/map/{type}": // it has no IDs
+	case "GET /cluster/map/{type}": // it has no IDs, and routingMap leaves out the names of others
 	default:
 		return outOfScope("requests for entities")
 	}

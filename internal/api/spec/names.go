@@ -58,7 +58,7 @@ var ExplainName = declare[NameRequest, ExplainView](Route{
 // MoveName is POST /cluster/shards/{type}/move.
 var MoveName = declare[PlaceNameRequest, *ExplainView](Route{
 	Method: "POST", Pattern: "/cluster/shards/{type}/move", Access: Admin, Status: 202,
-	Audit:    "shard.move",
+	Audit:    "shard.move-named",
 	Summary:  "Move a named shard to a worker; 200 with an explanation if it is already there",
 	Query:    []Param{nameParam, {Name: "node", Doc: "the worker", Required: true}},
 	Problems: operating(problem.UnknownType, problem.UnknownShard),
@@ -67,7 +67,7 @@ var MoveName = declare[PlaceNameRequest, *ExplainView](Route{
 // PinName is POST /cluster/shards/{type}/pin.
 var PinName = declare[PlaceNameRequest, None](Route{
 	Method: "POST", Pattern: "/cluster/shards/{type}/pin", Access: Admin, Status: 204,
-	Audit:    "shard.pin",
+	Audit:    "shard.pin-named",
 	Summary:  "Pin a named shard to a worker, or unpin it",
 	Query:    []Param{nameParam, {Name: "node", Doc: "the worker to pin the shard to; omit it to unpin"}},
 	Problems: operating(problem.UnknownType, problem.UnknownShard),

@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 import unittest
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -28,6 +29,7 @@ class Node(ThreadingHTTPServer):
         self.calls: list[dict[str, Any]] = []
         self.maps: list[dict[str, Any]] = []
         self.fetches = 0
+        self.lists: Callable[[dict[str, Any]], dict[str, Any]] = lambda _: {"run": [[0, 7]]}
         threading.Thread(target=self.serve_forever, args=(0.005,)).start()
         test.addCleanup(self.server_close)
         test.addCleanup(self.shutdown)
@@ -51,7 +53,7 @@ class _Handler(BaseHTTPRequestHandler):
         call = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.server.calls.append(call)
         held = call.get("running", []) + call.get("busy", [])
-        lists = {"stop": held} if "state" in call else {"run": [[0, 7]]}
+        lists = {"stop": held} if "state" in call else self.server.lists(call)
         reply = {"state": "up", "revision": 1, "shards": 1, "lease_ms": self.server.lease_ms, **lists}
         self.respond(self.server.status, reply)
 
@@ -169,6 +171,20 @@ class OwnerTest(unittest.TestCase):
             owners = set(pool.map(lambda key: self.client.owner("t", key), "abcdef"))
         self.assertEqual((owners, self.node.fetches), ({Owner("w1", "w1:9", 0, 5)}, 2))
         self.assertEqual([self.client.owner("t", "a", refresh=True).name for _ in range(2)], ["w2", "w2"])
+
+    def test_the_key_of_a_named_type_is_the_name(self) -> None:
+        names = [
+            {"name": "new", "shard": 7, "owner": 0, "epoch": 3},
+            {"name": "starting", "shard": 1, "owner": -1, "epoch": 1},
+            {"name": "paused", "shard": 2, "owner": -1, "epoch": 1, "paused": True},
+        ]
+        view = {**owned_by("w1", 1), "owners": [-1]}
+        self.node.maps = [{**view, "names": []}, {**view, "names": names}]
+        self.assertRaises(Rejected, self.client.owner, "t", "new")
+        self.assertEqual(self.client.owner("t", "new"), Owner("w1", "w1:9", 7, 3))
+        self.assertRaises(Rejected, self.client.owner, "t", "paused")
+        self.assertEqual(self.node.fetches, 3)
+        self.assertRaises(Unavailable, self.client.owner, "t", "starting", timeout=0.5)
 
     def test_errors(self) -> None:
         for view in (owned_by("", 4), {"shards": 0}):
