@@ -136,7 +136,9 @@ func testOperatingNames(t *testing.T) {
 	time.Sleep(2 * time.Minute)
 	assert.Contains(t, scrape(t, a.addr.HTTP), `drover_shards_unallocated{type="poller"} 0`+"\n")
 	counts, texts := map[events.Kind]int{}, ""
-	for _, e := range a.history.After(events.ID{}).Events {
+	history, err := a.admin.Events(t.Context(), events.ID{})
+	require.NoError(t, err)
+	for _, e := range history.Events {
 		if e.Type == "poller" {
 			text, err := json.Marshal(e)
 			require.NoError(t, err)
@@ -163,7 +165,7 @@ func TestNamesAwaitTheActivation(t *testing.T) {
 			refusalOf(t, a, spec.Shards, spec.TypeQuery{Type: "poller"}),
 			refusalOf(t, a, spec.Workers, spec.WorkersQuery{Type: "poller"}),
 		} {
-			assert.Contains(t, refusal.Hint, "drover cluster upgrade --activate")
+			assert.Contains(t, refusal.Hint(), "drover cluster upgrade --activate")
 		}
 		assert.True(t, rpc.HasKind(a.relay.Check("poller"), problem.NotYet))
 

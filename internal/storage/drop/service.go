@@ -132,7 +132,8 @@ func (s *Service) inspect(q coordinator.DropType) (status Status, err error) {
 		err = control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
 		shards, exists := state.NumShards(q.Type)
 		if t := state.Type(q.Type); t != nil && t.Named() {
-			shards = uint32(t.NumWanted())
+			unlisted := func(it *metadata.Item) bool { return it == nil || it.Deleted }
+			shards = uint32(len(slices.DeleteFunc(slices.Clone(t.Items()), unlisted)))
 		}
 		status = Status{
 			Dropped: !exists, Pending: state.Dropped(q.Type).Pending,
