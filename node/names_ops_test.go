@@ -17,6 +17,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
+	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/worker"
 )
@@ -48,10 +49,15 @@ func testOperatingNames(t *testing.T) {
 	f.settled()
 	for _, name := range []string{"w1", "w2"} {
 		f.startPoller(name, "zone-"+name, func(c *worker.Config) {
+			c.Prepare = true
 			c.Handle = func(ctx context.Context, s *worker.Shard) error {
 				if s.Name() == "broken" {
 					return errors.New("no camera")
 				}
+				if err := s.Take(ctx); err != nil {
+					return err
+				}
+				s.Ready()
 				<-ctx.Done()
 				return nil
 			}
@@ -125,7 +131,8 @@ func testOperatingNames(t *testing.T) {
 	}
 
 	assert.Equal(t, spec.EditView{Created: 1, Changed: 1, Deleted: 2, Missing: []string{"typo"}}, edit(spec.EditRequest{
-		Put: []spec.NameItem{{Name: "broken"}, {Name: "idle"}}, Delete: []string{"7", "lost", "typo"}, Pause: []string{odd},
+		Put: []spec.NameItem{{Name: "broken"}, {Name: "idle"}}, Delete: []string{"7", "lost", "typo"},
+		Pause: []string{odd},
 	}))
 	await(odd, spec.NamePaused)
 	require.Eventually(t, func() bool {
@@ -175,5 +182,24 @@ func TestNamesAwaitTheActivation(t *testing.T) {
 			_, err := client.Call(t.Context(), a.api(t), spec.EditNames, put)
 			return err == nil
 		}, patience, 10*poll)
+	})
+}
+
+// A leader that has lost its majority may have a successor, so it lists nothing, even before it steps down.
+func TestNamesWithADeposedLeader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleetWithBuiltins(t)
+		leader := f.start(f.withNamedPoller("a"))
+		f.settled()
+		f.start(f.withNamedPoller("b"))
+		f.start(f.withNamedPoller("c"))
+		f.settled()
+		awaitVoters(f, leader, 3)
+		q := spec.NamesQuery{Type: "poller", Limit: 1}
+		operate(t, leader, spec.Names, q)
+
+		leader.faults.Partition(transport.Where{})
+		defer leader.faults.Heal()
+		assert.Equal(t, problem.Unavailable, refusalOf(t, leader, spec.Names, q).Kind())
 	})
 }

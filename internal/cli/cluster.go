@@ -261,7 +261,7 @@ func listShards(w io.Writer, v spec.ShardsView) error {
 			row("SHARD", "WORKER", "STATE", "EPOCH")
 			slices.SortStableFunc(v.Shards, func(a, b spec.ShardView) int { return cmp.Compare(a.Name, b.Name) })
 			for _, s := range v.Shards {
-				row(cmp.Or(s.Name, fmt.Sprint(s.Shard)), string(s.Node), s.State, fmt.Sprint(s.Epoch))
+				row(cmp.Or(shownName(s.Name), fmt.Sprint(s.Shard)), string(s.Node), s.State, fmt.Sprint(s.Epoch))
 			}
 			return
 		}

@@ -91,7 +91,8 @@ func newNamesCommand(verb, short string, list func(*spec.EditRequest) *[]string)
 	command.CompleteArgs(cmd, -1, command.CompleteTypes, command.CompleteShards)
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) error {
-		r, names := spec.EditRequest{Type: sharding.TypeName(args[0])}, slices.Compact(slices.Sorted(slices.Values(args[1:])))
+		r := spec.EditRequest{Type: sharding.TypeName(args[0])}
+		names := slices.Compact(slices.Sorted(slices.Values(args[1:])))
 		if err := checkNameArgs(names...); err != nil {
 			return err
 		}
@@ -108,7 +109,8 @@ func newNamesCommand(verb, short string, list func(*spec.EditRequest) *[]string)
 		if err != nil || len(v.Missing) == 0 {
 			return err
 		}
-		return command.WithHint(fmt.Errorf("%s has no shard %s", r.Type, strings.Trim(fmt.Sprintf("%q", v.Missing), "[]")),
+		missing := strings.Trim(fmt.Sprintf("%q", v.Missing), "[]")
+		return command.WithHint(fmt.Errorf("%s has no shard %s", r.Type, missing),
 			fmt.Sprintf("drover shard list %s shows the names", r.Type))
 	})
 }
@@ -207,10 +209,19 @@ func printNames(w io.Writer, shards []spec.NameView) error {
 			if s.Owner != "" {
 				epoch = strconv.FormatUint(uint64(s.Epoch), 10)
 			}
-			row(s.Name, s.State, command.OrDash(string(s.Owner)), epoch, command.OrDash(s.Require), nameNote(s))
+			row(shownName(s.Name), s.State, command.OrDash(string(s.Owner)), epoch, command.OrDash(s.Require),
+				nameNote(s))
 		}
 	})
 	return cmp.Or(err, out.Flush())
+}
+
+// shownName quotes a name that has characters which a terminal would not show, such as a zero-width joiner.
+func shownName(name string) string {
+	if client.Printable(name) != name {
+		return strconv.Quote(name)
+	}
+	return name
 }
 
 func nameNote(s spec.NameView) string {

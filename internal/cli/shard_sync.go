@@ -122,7 +122,7 @@ func (r syncReport) text(t sharding.TypeName) string {
 	var b strings.Builder
 	for k, names := range [...][]string{r.Created, r.Changed, r.Deleted} {
 		for i := 0; r.DryRun && i < len(names); i++ {
-			fmt.Fprintln(&b, [...]string{"create", "change", "delete"}[k], names[i])
+			fmt.Fprintln(&b, [...]string{"create", "change", "delete"}[k], shownName(names[i]))
 		}
 	}
 	return fmt.Sprintf("%s%s%s: %d created, %d changed, %d deleted, %d unchanged", b.String(), dryRunNote(r.DryRun), t,
@@ -161,6 +161,9 @@ func parseNameLine(line savedtext.Line) (it spec.NameItem, err error) {
 		return it, line.Err
 	}
 	it, err = jsonvalue.Decode[spec.NameItem](line.Text)
+	if err == nil && it.Name == "" {
+		return it, errors.New(`it has no name: write it like {"name":"gate-3"}`)
+	}
 	if err == nil {
 		err = it.Normalize()
 		return it, err
@@ -172,8 +175,8 @@ func parseNameLine(line savedtext.Line) (it spec.NameItem, err error) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		if key != "name" && key != "data" && key != "require" {
-			return it, fmt.Errorf(`the field %.64q is not name, data or require: nest your own fields under "data", as `+
-				`in select json_build_object('name', c.id::text, 'data', c) from cameras c`, key)
+			return it, fmt.Errorf(`the field %.64q is not name, data or require: nest your own fields under `+
+				`"data", as in select json_build_object('name', c.id::text, 'data', c) from cameras c`, key)
 		}
 	}
 	return it, fmt.Errorf("name and require must be strings, and each field may appear once: %w", err)

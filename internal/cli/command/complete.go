@@ -1,7 +1,6 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -130,8 +129,15 @@ func CompleteShards(ctx context.Context, c *client.Client, args []string) (out [
 	if err != nil {
 		return nil
 	}
+	if v.Named { // also those without an owner
+		page, _ := client.Call(ctx, c, spec.Names, spec.NamesQuery{Type: v.Type, Limit: spec.MaxNamesPage})
+		for _, s := range page.Shards {
+			out = append(out, s.Name)
+		}
+		return out
+	}
 	for _, s := range v.Shards {
-		out = append(out, cmp.Or(s.Name, fmt.Sprint(s.Shard)))
+		out = append(out, fmt.Sprint(s.Shard))
 	}
 	return out
 }

@@ -42,7 +42,7 @@ const CAUSES: Record<string, string> = {
   lapsed: "The lease of its last owner expired.",
   failover: "The short lease of its last owner was revoked.",
   superseded: "Its last owner restarted.",
-  edited: "An operator paused it, or changed its data or its rule.",
+  edited: "An operator put or paused its name.",
   room: "A shard that fewer workers may run needed its place.",
   timeout: "Its handoff timed out.",
 };
