@@ -130,6 +130,7 @@ type hold struct {
 	shard       int
 	epoch       int64
 	from, until time.Duration
+	data        int // of a named shard
 }
 
 func (h hold) String() string {
@@ -143,7 +144,7 @@ func (f *workerFleet) holds() iter.Seq[hold] {
 			for i := range p.records.count.Load() {
 				h := &p.records.holds[i]
 				from, until := time.Duration(h.from), time.Duration(h.until.Load())
-				if !yield(hold{holder{p, int(h.worker)}, int(h.shard), h.epoch, from, until}) {
+				if !yield(hold{holder{p, int(h.worker)}, int(h.shard), h.epoch, from, until, int(p.records.data[i])}) {
 					return
 				}
 			}
@@ -165,7 +166,7 @@ func (f *workerFleet) awaitHeld(without ...*workerProcess) []hold {
 	since, current := machineTime(), make([]hold, f.shards)
 	eventually(f.t, "every shard is held", func() error {
 		for h := range f.holds() {
-			if h.until > max(since, current[h.shard].until) && !slices.Contains(without, h.process) {
+			if h.shard < f.shards && h.until > max(since, current[h.shard].until) && !slices.Contains(without, h.process) {
 				current[h.shard] = h
 			}
 		}

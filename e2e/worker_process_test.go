@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"net/http"
 	"os"
 	"os/signal"
 	"slices"
@@ -52,16 +53,21 @@ type workerOrder struct {
 	Records       string
 	Every         time.Duration // between two questions
 	Keep          bool
+	Zone          string
+	Load          time.Duration // how long a shard takes to prepare; 0 if the worker prepares none
+	Serve         string        // the address on which the process answers the router
 }
 
 // holdRecords is the shared file, which is sparse.
 type holdRecords struct {
-	joined atomic.Int64 // workers that have had a lease
-	count  atomic.Int64 // of holds that are complete
-	holds  [1 << 20]struct {
+	joined  atomic.Int64 // workers that have had a lease
+	count   atomic.Int64 // of holds that are complete
+	waiting atomic.Int64 // handlers that load, or wait for their grant
+	holds   [1 << 20]struct {
 		shard, epoch, worker, from int64
 		until                      atomic.Int64
 	}
+	data [1 << 20]int64 // of each hold of a named shard, whose name is "item-" and the recorded number
 }
 
 func mapRecords(path string) (r *holdRecords, unmap func(), err error) {
@@ -119,6 +125,17 @@ func (h openHold) confirm(before time.Duration) bool {
 	return true
 }
 
+// prepare loads a shard, and reports whether it has been granted.
+func (r *recorder) prepare(ctx context.Context, s *worker.Shard, load time.Duration) bool {
+	r.waiting.Add(1)
+	defer r.waiting.Add(-1)
+	select {
+	case <-time.After(load):
+	case <-ctx.Done():
+	}
+	return s.Take(ctx) == nil
+}
+
 func (r *recorder) handle(ctx context.Context, index int, s *worker.Shard) {
 	before := machineTime()
 	if !s.Held() {
@@ -129,12 +146,16 @@ func (r *recorder) handle(ctx context.Context, index int, s *worker.Shard) {
 	r.mu.Lock()
 	h := &r.holds[r.count.Load()]
 	h.shard, h.epoch, h.worker, h.from = int64(s.ID()), int64(s.Epoch()), int64(index), int64(after)
+	if number, named := strings.CutPrefix(s.Name(), "item-"); named {
+		fmt.Sscan(number+" "+string(s.Data()), &h.shard, &r.data[r.count.Load()])
+	}
 	h.until.Store(int64(before))
 	r.count.Add(1)
 	open := openHold{s, &h.until}
 	r.open = append(r.open, open)
 	r.mu.Unlock()
 
+	s.Ready()
 	s.SetLoad("cost", shardCost(int(s.ID())))
 	<-ctx.Done()
 	<-time.After(time.Duration(s.ID()%4) * 30 * time.Millisecond) // a successor that does not wait for this is seen
@@ -227,7 +248,13 @@ func (o workerOrder) run() error {
 	for i, name := range o.Names {
 		w, err := worker.New(worker.Config{
 			Addresses: o.Addresses, Token: o.Token, CAFile: o.CAFile, Type: workerType, Name: name, Keep: o.Keep,
-			Handle: func(ctx context.Context, s *worker.Shard) error { r.handle(ctx, i, s); return nil },
+			Zone: o.Zone, Prepare: o.Load > 0, Address: o.Serve,
+			Handle: func(ctx context.Context, s *worker.Shard) error {
+				if o.Load == 0 || r.prepare(ctx, s, o.Load) {
+					r.handle(ctx, i, s)
+				}
+				return nil
+			},
 		})
 		if err != nil {
 			return err
@@ -235,7 +262,18 @@ func (o workerOrder) run() error {
 		workers = append(workers, w)
 		go func() { ended <- w.Run(ctx) }()
 	}
-	go r.poll(cmp.Or(o.Every, 10*time.Millisecond), workers)
+	if o.Serve != "" {
+		go http.ListenAndServe(o.Serve, http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+			_, release, err := workers[0].Acquire(r.Header.Get("Drover-Key"))
+			if err != nil {
+				rw.WriteHeader(http.StatusMisdirectedRequest)
+				return
+			}
+			release()
+		}))
+		defer func() { <-time.After(time.Second) }() // as the manual says
+	}
+	go r.poll(cmp.Or(o.Every, 10*time.Millisecond), slices.Clone(workers))
 	for range o.Names {
 		if err := <-ended; err != nil {
 			return err

@@ -51,7 +51,7 @@ share() {
 
 # The longest tests of e2e and packaging run only in their own rows.
 own_rows='TestLong(Aging|EncryptedBackup|Balance|Alerts|Soak|Followers|LargeMove|LargeSplit|RollingRestart|ZoneLoss)'
-own_rows+='|TestLongWorkers'
+own_rows+='|TestLongWorkers|TestLongDeployBehindTheRouter'
 long_package_tests='TestOperatePage|TestSameBytes'
 older_releases='864952a8 3e348fd8 bf97e771 4072222 228b8c0 0866833 e9a7720' # v0.8.0 to v0.2.0
 
