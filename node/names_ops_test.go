@@ -140,7 +140,7 @@ func testOperatingNames(t *testing.T) {
 	}, patience, poll)
 	edit(spec.EditRequest{Delete: []string{"broken"}})
 
-	time.Sleep(2 * time.Minute)
+	bubble.Sleep(2 * time.Minute)
 	assert.Contains(t, scrape(t, a.addr.HTTP), `drover_shards_unallocated{type="poller"} 0`+"\n")
 	counts, texts := map[events.Kind]int{}, ""
 	history, err := a.admin.Events(t.Context(), events.ID{})

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/droverhq/drover/internal/api/wire"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -157,7 +156,7 @@ type Step struct {
 // MarshalJSON leaves out the number of a named shard.
 func (s Step) MarshalJSON() ([]byte, error) {
 	type fields Step
-	return wire.MarshalShard(fields(s), s.Shard, s.Name)
+	return MarshalShard(fields(s), s.Shard, s.Name)
 }
 
 // label returns the name of the shard in quotes, or else its number.

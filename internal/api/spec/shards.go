@@ -3,7 +3,7 @@ package spec
 import (
 	"iter"
 
-	"github.com/droverhq/drover/internal/api/wire"
+	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
@@ -240,13 +240,13 @@ type ExplainView struct {
 // MarshalJSON leaves out the number of a named shard.
 func (v ExplainView) MarshalJSON() ([]byte, error) {
 	type fields ExplainView
-	return wire.MarshalShard(fields(v), v.Shard, v.Name)
+	return events.MarshalShard(fields(v), v.Shard, v.Name)
 }
 
 // MarshalJSON leaves out the number of a named shard.
 func (v ShardView) MarshalJSON() ([]byte, error) {
 	type fields ShardView
-	return wire.MarshalShard(fields(v), v.Shard, v.Name)
+	return events.MarshalShard(fields(v), v.Shard, v.Name)
 }
 
 // IsSettledOn reports whether the shard is on a node and not moving.

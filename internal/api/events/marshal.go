@@ -1,4 +1,4 @@
-package wire
+package events
 
 import (
 	"bytes"
