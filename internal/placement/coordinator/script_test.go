@@ -251,7 +251,7 @@ func (w *world) asked(c AskStrategy) {
 // emptiest on the one with the fewest shards of all types, none has no home for anything.
 func answer(spec protocol.StrategySpec) pluginapi.Strategy {
 	switch spec.Source {
-	case "leastshard":
+	case "leastshard", "builtin:leastshard":
 		return leastshard.Strategy{}
 	case "fill":
 		return pluginapi.OneByOne{Place: func(s *pluginapi.Snapshot, _ *pluginapi.Placement, _ uint32) (int, error) {

@@ -172,6 +172,7 @@ func (m *Machine) driveWorkers() {
 			m.watchWorkers(t, f)
 			if x.open && len(t.Slots()) > 0 && m.at.Sub(x.beganAt).Milliseconds() > t.WorkerSettings().Lease/lateRound {
 				x.lateAt = m.at
+				f.Congest(m.at)
 			}
 			if f.HasChanges() {
 				changed = append(changed, f)

@@ -21,7 +21,8 @@ func TestLargestFleetJoinsAtOnce(t *testing.T) {
 		r.add("")
 	}
 	r.tick()
-	assert.Len(t, r.m.state.Type("t").Slots(), 64, "renewals must not wait behind a whole fleet")
+	assert.Len(t, r.m.state.Type("t").Slots(), 64*r.entries, "renewals must not wait behind a whole fleet")
+	assert.LessOrEqual(t, r.entries, roundBurst)
 	r.until(func() bool { return r.running() == workerapi.MaxWorkers })
 	last := r.workers[workerapi.MaxWorkers]
 	for _, w := range r.workers[:workerapi.MaxWorkers] {
@@ -62,9 +63,64 @@ func TestExpectCountsTheTypesOwnWorkers(t *testing.T) {
 	assert.InDelta(t, 30, r.until(func() bool { return r.running() == 6 }).Seconds(), 2, "the timeout")
 }
 
-func TestCrashLoopUnderNewNamesStopsNoShard(t *testing.T) {
+func TestHealthyNewWorkerGetsShardsAtOnce(t *testing.T) {
+	r := newWorkerRig(t, 300, nil)
+	r.establish(5)
+	first := r.add("")
+	assert.Less(t, r.until(func() bool { return first.shards() > 0 }), time.Second)
+	first.silent = true
+	r.run(9 * time.Minute)
+	second := r.add("")
+	assert.Greater(t, r.until(func() bool { return second.shards() > 0 }), workerLease, "one has died young")
+	r.run(2 * time.Minute)
+	third := r.add("")
+	assert.Less(t, r.until(func() bool { return third.shards() > 0 }), time.Second)
+}
+
+func TestLateRenewalsComeBeforeJoinsAndRebalances(t *testing.T) {
+	r := newWorkerRig(t, 300, nil)
+	for _, w := range r.establish(20)[:8] {
+		w.nextAt = r.at.Add(workerLease * 6 / 10)
+	}
+	r.run(workerLease*6/10 + time.Second)
+	for range 100 {
+		r.add("")
+	}
+	entries, passes := r.entries, r.passes
+	r.tick()
+	assert.Len(t, r.m.state.Type("t").Slots(), 20+8*(r.entries-entries))
+	r.run(workerLease / 2)
+	assert.Equal(t, passes, r.passes)
+	assert.Less(t, r.until(func() bool { return r.passes > passes }), workerLease)
+}
+
+func TestSettledCountsAreRebalancedRarely(t *testing.T) {
+	r := newWorkerRig(t, 30, nil)
+	spec := specOf("leastshard")
+	spec.Source = "builtin:leastshard"
+	r.ask(SwapStrategy{Type: "t", Spec: spec})
+	r.establish(3)
+	passes := r.passes
+	r.run(time.Minute)
+	assert.Equal(t, passes+2, r.passes)
+	for shard := range sharding.ShardID(30) {
+		r.ask(PinShard{Type: "t", Shard: shard, Node: "w0001"})
+	}
+	r.until(func() bool { return r.workers[0].shards() == 30 })
+	r.run(workerLease)
+	r.ask(PinShard{Type: "t"})
+	assert.Less(t, r.until(func() bool { return r.workers[0].shards() == 29 }), 3*time.Second)
+}
+
+func TestCrashLoopUnderNewNamesStopsNoShardAfterItsFirstCrash(t *testing.T) {
 	r := newWorkerRig(t, 300, nil)
 	healthy := r.establish(5)
+	r.ask(Pause{On: true}) // or the shards of the first crash would be suspects at the next death
+	first := r.add("")
+	r.run(2 * time.Second)
+	first.silent = true
+	r.run(workerLease / 2)
+	r.ask(Pause{})
 	loop := func(rounds int, check func()) {
 		for range rounds {
 			w := r.add("")

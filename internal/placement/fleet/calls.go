@@ -14,7 +14,8 @@ const (
 	callEvery = 100 * time.Millisecond
 	callBurst = 20
 	// maxJoining is how many workers register in one round. More would delay the renewals of the others.
-	maxJoining = 64
+	maxJoining       = 64
+	congestedJoining = 8
 	// contestedFor is how long a worker keeps its name after another live process has wanted it. Otherwise two
 	// supervised processes with one name would replace each other for ever.
 	contestedFor = 10 * time.Minute
@@ -41,6 +42,7 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 		seen, s.ahead, f.changed = 0, s.adopted, f.changed || s.adopted
 	}
 	f.changed = f.changed || s.overdue
+	s.late = now.Sub(s.calledAt) > s.lease/2
 	s.calledAt, s.overdue, s.lapsed = now, false, now.Sub(s.calledAt) > s.lease
 	if s.ahead {
 		return &workerapi.Reply{State: workerapi.Joining, Detail: aheadDetail}
@@ -68,7 +70,8 @@ func (s *session) throttled(now sharding.Instant) bool {
 	return false
 }
 
-// join queues the registration of a worker, or says why not.
+// join queues the registration of a worker, or says why not. The queue outlasts the call, so the worker's next one may
+// find it registered.
 func (f *Fleet) join(now sharding.Instant, who sharding.Member, c *workerapi.Call) *workerapi.Reply {
 	holder := f.sessions[f.t.Newest(who.Node)]
 	held := holder != nil && holder.claimed && !holder.overdue && !holder.leaving
@@ -87,13 +90,14 @@ func (f *Fleet) join(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 		wait.Detail = fmt.Sprintf("several running processes have the name %s, so this one waits until the other has "+
 			"ended: give each worker a name of its own", who.Node)
 		return wait
+	case f.pending.joining[who]:
+		return wait
 	case len(f.t.Slots())+len(f.pending.joined) >= workerapi.MaxWorkers:
 		wait.Detail = fmt.Sprintf("type %s has %d workers, which is the limit, so this one waits until another has "+
 			"ended: run fewer workers, or divide them among several types", f.t.Name(), workerapi.MaxWorkers)
 		return wait
-	case len(f.pending.joined) >= maxJoining:
-		return wait
 	}
+	f.pending.joining[who] = true
 	f.pending.joined = append(f.pending.joined, protocol.JoinedWorker{
 		Member: who,
 		Info: protocol.NodeInfo{

@@ -16,8 +16,9 @@ const costOfWorker = 8
 
 // pending is what the next round is to change. What a round loses is found again, in the next call or review.
 type pending struct {
-	joined  []protocol.JoinedWorker
-	workers map[uint32]struct{} // the slots whose registrations may have to change
+	joined  []protocol.JoinedWorker  // oldest first
+	joining map[sharding.Member]bool // their members
+	workers map[uint32]struct{}      // the slots whose registrations may have to change
 	shards  map[uint32]decision
 	started map[uint32]sharding.Epoch
 
@@ -40,7 +41,10 @@ const (
 )
 
 func newPending() pending {
-	return pending{workers: map[uint32]struct{}{}, shards: map[uint32]decision{}, started: map[uint32]sharding.Epoch{}}
+	return pending{
+		joining: map[sharding.Member]bool{}, workers: map[uint32]struct{}{}, shards: map[uint32]decision{},
+		started: map[uint32]sharding.Epoch{},
+	}
 }
 
 func (p *pending) decide(i uint32, epoch sharding.Epoch, o outcome) { p.shards[i] = decision{epoch, o} }
@@ -57,8 +61,16 @@ func (f *Fleet) mayResize() bool { return f.t.Resizing() != 0 && !f.t.AnyOwned()
 // The entry must be appended before any further Reply.
 func (f *Fleet) Changes(now sharding.Instant, budget int) (c protocol.WorkerChanges, left int) {
 	p := &f.pending
-	c = protocol.WorkerChanges{Type: f.t.Name(), Resize: f.mayResize(), Joined: p.joined}
-	budget, p.joined = budget-costOfWorker*len(p.joined), nil
+	joins := min(len(p.joined), maxJoining)
+	if f.Congested(now) {
+		joins = min(joins, congestedJoining)
+	}
+	c = protocol.WorkerChanges{Type: f.t.Name(), Resize: f.mayResize()}
+	for _, w := range p.joined[:joins] {
+		c.Joined = append(c.Joined, w)
+		delete(p.joining, w.Member)
+	}
+	budget, p.joined = budget-costOfWorker*joins, p.joined[joins:]
 	for _, n := range slices.Sorted(maps.Keys(p.workers)) {
 		if budget <= 0 {
 			break

@@ -16,8 +16,14 @@ const (
 	reviewEvery = 250 * time.Millisecond
 	// outageTimeout is how long workers outlast their leases if most of them fall silent together.
 	outageTimeout = time.Minute
+	// The fleet is congested if the last calls of minLate workers were late, and of one in lateShare.
+	minLate   = 8
+	lateShare = 20
 	// suspicionLeases is for how many leases new workers are avoided after one of them has ended early.
 	suspicionLeases = 3
+	// crashMemory is how long they have to prove themselves after one has died young. It outlasts the longest backoff
+	// of a crash loop on Kubernetes.
+	crashMemory = 10 * time.Minute
 )
 
 // Mutations switches rules off. Only simulations set it, to show that each rule is needed.
@@ -50,14 +56,17 @@ type Fleet struct {
 	shards   shards
 	pending  pending
 
-	reviewAt     sharding.Instant
-	outage       bool             // as of the last review
-	suspectUntil sharding.Instant // see NewWorkersFail
-	suspect      bool             // as of the last review
-	changed      bool             // see TakeChanged
-	shared       sharedFault
-	expiredAt    sharding.Instant // when a worker last did
-	emptyAt      sharding.Instant // the tokens for starts that have accrued until then are spent
+	reviewAt       sharding.Instant
+	outage         bool             // as of the last review
+	suspectUntil   sharding.Instant // see NewWorkersFail
+	crashedUntil   sharding.Instant // see Proven
+	crashed        bool             // as of the last review
+	congestedUntil sharding.Instant // see Congested
+	suspect        bool             // as of the last review
+	changed        bool             // see TakeChanged
+	shared         sharedFault
+	expiredAt      sharding.Instant // when a worker last did
+	emptyAt        sharding.Instant // the tokens for starts that have accrued until then are spent
 
 	pausedUntil sharding.Instant // no shard starts before; see restore.go
 	sawAhead    bool             // a worker has caused a pause in this term
@@ -77,6 +86,7 @@ type session struct {
 	adopted  bool             // it was registered when the term began
 	claimed  bool             // it has shown that it gets replies, and so has its name
 	overdue  bool             // as of the last review
+	late     bool             // its latest call came over half a lease after the one before
 	lapsed   bool             // its latest call came over a lease after the one before
 	counted  bool             // its expiry has been counted against its shards
 	// ahead: it has seen a later state than the log has, so the nodes have been restored from copies. Its shards may
@@ -91,6 +101,7 @@ type session struct {
 
 	nextCall     sharding.Instant // see throttled
 	loadAt       sharding.Instant // when its load was last entered
+	reported     int              // how many shards it ran then
 	runningSince sharding.Instant // since when it has run shards, as of that load
 	warning      string           // about that load
 	part         int              // of the retry of the shard that has failed last
@@ -163,12 +174,17 @@ func (f *Fleet) Review(now sharding.Instant) {
 		return
 	}
 	f.reviewAt, f.suspect = now.Add(reviewEvery), now < f.suspectUntil
+	f.crashed = now < f.crashedUntil
 	var silent []*session
-	established := 0
+	established, late := 0, 0
 	for _, n := range f.t.Slots() {
 		s := f.sessions[n]
 		overdue := now.Sub(s.calledAt) > s.lease/2
 		f.changed, s.overdue = f.changed || overdue != s.overdue, overdue
+		f.crashed = f.crashed || overdue && !s.established() && !s.adopted // it has probably died young
+		if s.late && !overdue {
+			late++
+		}
 		if s.adopted || s.established() {
 			established++
 			if overdue && now.Sub(s.calledAt) < outageTimeout {
@@ -184,6 +200,9 @@ func (f *Fleet) Review(now sharding.Instant) {
 		if f.expired(s, now) || s.health.pending(now, s.lease) {
 			f.pending.workers[n] = struct{}{}
 		}
+	}
+	if late >= max(minLate, len(f.sessions)/lateShare) {
+		f.Congest(now)
 	}
 	f.reviewSharedFault(now)
 	f.reviewPreparations(now)
@@ -227,6 +246,22 @@ func (f *Fleet) Established(who sharding.Member) bool {
 	return s != nil && s.established() && !s.overdue
 }
 
+// Proven reports whether a worker may get shards by an optional move. A new one may at once, unless workers have lately
+// ended young.
+func (f *Fleet) Proven(who sharding.Member) bool {
+	_, s := f.sessionOf(who)
+	return s != nil && !s.overdue && (s.established() || s.claimed && !f.suspect && !f.crashed)
+}
+
+// Congested reports whether renewals are arriving late, as when the nodes lack processor time. All that can wait then
+// does, so that no lease expires: joins, rebalances and reports of load.
+func (f *Fleet) Congested(now sharding.Instant) bool { return now < f.congestedUntil }
+
+// Congest makes the fleet congested for half a lease.
+func (f *Fleet) Congest(now sharding.Instant) {
+	f.congestedUntil = now.Add(time.Duration(f.t.WorkerSettings().Lease) * time.Millisecond / 2)
+}
+
 // Overdue reports whether a worker has missed a renewal.
 func (f *Fleet) Overdue(who sharding.Member) bool {
 	_, s := f.sessionOf(who)
@@ -265,6 +300,9 @@ func (f *Fleet) removeSessions(now sharding.Instant) {
 		}
 		if !s.established() {
 			f.suspectUntil, f.suspect = max(f.suspectUntil, now.Add(suspicionLeases*s.lease)), true
+			if !s.gone {
+				f.crashedUntil, f.crashed = now.Add(crashMemory), true
+			}
 		}
 		f.leases.Forget(s.member)
 		f.loads.Forget(s.member)

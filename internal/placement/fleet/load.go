@@ -74,10 +74,16 @@ func (f *Fleet) ForgetLoad(i uint32) {
 
 // enterLoad adds the samples of a call, and gives the worker's averages to the table that strategies see.
 func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workerapi.Call) {
-	if s.loadAt != 0 && now.Sub(s.loadAt) < loadEvery {
+	every := loadEvery
+	if len(f.t.WorkerSettings().Metrics)+len(c.Load) == 0 && len(c.Running) == s.reported {
+		every = holdFor // there is nothing new to enter
+	} else if f.Congested(now) {
+		every = staleAfter / 3
+	}
+	if s.loadAt != 0 && now.Sub(s.loadAt) < every {
 		return
 	}
-	s.loadAt, s.warning = now, ""
+	s.loadAt, s.warning, s.reported = now, "", len(c.Running)
 	if len(c.Running) == 0 || s.runningSince == 0 {
 		s.runningSince = now
 	}

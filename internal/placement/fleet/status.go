@@ -11,7 +11,7 @@ type Status struct {
 	Member sharding.Member
 	Info   protocol.NodeInfo // HTTP is its address
 	State  workerapi.State
-	// Overdue says that it has missed a renewal, and Established that it may be the target of a rebalance.
+	// Overdue says that it has missed a renewal, and Established that it has renewed for a whole lease.
 	Overdue, Established bool
 	Forbidden            bool   // by the rule require
 	Unhealthy            string // the reason, or ""

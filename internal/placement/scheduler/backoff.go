@@ -188,7 +188,7 @@ func (f *failures) unreliableNode(in Intent, target *metadata.Node) string {
 
 func (f *failures) unreliableWorker(in Intent, _ *metadata.Node) string {
 	switch v := f.view; {
-	case !v.Fleet.Established(in.Target):
+	case !v.Fleet.Proven(in.Target):
 		return "that worker has not renewed its lease for a whole lease yet"
 	case slices.Contains(v.Fleet.FailedLatelyOn(v.Now(), in.Shard), in.Target.Node):
 		return failedThere

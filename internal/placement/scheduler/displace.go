@@ -72,7 +72,7 @@ func (d *displacer) plan(b *batch, waiting []uint32) {
 	v := d.view
 	workers := v.inClass(d.class, d.hosts.candidates)
 	targets := slices.DeleteFunc(d.outside(d.hosts.candidates), func(who sharding.Member) bool {
-		return !v.hasCapacity(who) || !v.Fleet.Established(who)
+		return !v.hasCapacity(who) || !v.Fleet.Proven(who)
 	})
 	for _, who := range workers { // what is leaving makes room already
 		waiting = waiting[min(d.moves.leaving[v.NodeOf(who).Slot], len(waiting)):]

@@ -40,7 +40,7 @@ func (s *Scheduler) UpdateCandidates(living []sharding.Member) (again bool) {
 func (s *Scheduler) ShardChanged(i uint32) {
 	shard := s.view.Shard(i)
 	delete(s.allocator.pending, i)
-	s.drainer.dirty, s.preferrer.settled = true, false
+	s.drainer.dirty, s.preferrer.settled, s.rebalancer.settled = true, false, false
 	delete(s.colocation.waiting, i)
 	s.tellFollowers(i)
 	if s.colocation.leading != nil {
@@ -154,7 +154,7 @@ func (s *Scheduler) MembersChanged() {
 
 // Rescan follows a change that may let a pinned or draining shard move.
 func (s *Scheduler) Rescan() {
-	s.drainer.dirty, s.preferrer.settled, s.colocator.all = true, false, true
+	s.drainer.dirty, s.preferrer.settled, s.rebalancer.settled, s.colocator.all = true, false, false, true
 }
 
 // ReviewStandbys has the standbys of all shards checked.

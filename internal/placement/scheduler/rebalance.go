@@ -34,6 +34,9 @@ const (
 	// StalePlan is how long a plan may wait for copies before the strategy is asked again.
 	StalePlan = 10 * time.Second
 
+	// settledInterval replaces the rebalance interval while another call would get the same answer.
+	settledInterval = 30 * time.Second
+
 	defaultCooldown = 2 * time.Second
 )
 
@@ -51,6 +54,9 @@ type rebalancer struct {
 	resume protocol.Cause    // of the last plan, if the strategy has more to do; "": it has not
 	last   sharding.Instant  // of the last call
 	moved  metadata.ShardSet // by the strategy, since it or the candidates last changed
+
+	// settled says that the last plan was empty, and that nothing on which it depended has changed since.
+	settled bool
 
 	turns classTurns
 	class int // of the last call
@@ -84,7 +90,7 @@ func (r *rebalancer) run() {
 		r.discard()
 		return
 	}
-	if r.moves.deciding || v.Overdue() || r.allocatesInBulk() {
+	if r.moves.deciding || v.Overdue() || r.allocatesInBulk() || v.Fleet != nil && v.Fleet.Congested(v.Now()) {
 		return
 	}
 	now, stale := v.Now(), false
@@ -102,7 +108,7 @@ func (r *rebalancer) run() {
 		trigger, resumes = r.resume, true
 	case len(r.turns.due) > 0:
 		trigger = r.turns.trigger
-	case now < r.last.Add(v.config.RebalanceInterval):
+	case now < r.last.Add(v.config.RebalanceInterval), r.settled && now < r.last.Add(settledInterval):
 		return
 	case now >= r.moves.lastMove.Add(cmp.Or(max(v.config.MoveCooldown, 0), defaultCooldown)):
 		trigger = protocol.CauseInterval
@@ -149,6 +155,7 @@ func (r *rebalancer) beginPass(trigger protocol.Cause, resumes bool) {
 func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 	v, plan := r.view, &reply.Plan
 	r.turns.moved[r.class] = len(plan.Moves) > 0
+	r.settled = len(plan.Moves)+len(c.Input.Busy) == 0 && v.ChangedAt() <= c.pass && r.onlyCounts(c)
 	r.budget.follow(c.Seq)
 	r.budget.reason, r.budget.deferred = metadata.Clip(plan.Reason), nil
 	if v.IsProxy() || v.HasReplicas() && len(plan.Moves)+len(plan.Standbys) > 0 { // a proxy's hosts come and go
@@ -189,6 +196,13 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 		r.start(d, b.admitted)
 	}
 	r.budget.warnDeferred()
+}
+
+// onlyCounts reports whether a call has shown all of a worker type to a strategy that looks only at owners and
+// candidates.
+func (r *rebalancer) onlyCounts(c *Call) bool {
+	return r.view.Fleet != nil && len(r.view.Classes()) <= 1 && len(c.Input.Candidates) == len(r.hosts.candidates) &&
+		slices.Contains([]string{"builtin:leastshard", "builtin:hash", "builtin:rendezvous"}, c.Spec.Source)
 }
 
 // enqueue takes a paced plan. full says that the strategy has taken all that it was offered, and so may have more.

@@ -15,12 +15,15 @@ import (
 //     also limits drains, pins and rules, but not the shards of a worker that ends or is unhealthy.
 //   - worker.start_rate limits all starts. A move is only planned in its turn, so its owner works until then.
 //   - A worker with worker.max_shards is no candidate for more.
-//   - A new worker may be in a crash loop. It gets shards that need an owner, but none by an optional move.
+//   - After a worker has ended young, a new one may be in a crash loop. For a lease, it then gets shards that need an
+//     owner, but none by an optional move.
 //   - A worker that ends waits for no successor.
 
 // Fleet is what the leader knows of a type's workers, besides the log. Package fleet documents the methods.
 type Fleet interface {
 	Established(sharding.Member) bool
+	Proven(sharding.Member) bool
+	Congested(now sharding.Instant) bool
 	NewWorkersFail() bool
 	Outage() bool
 	FailedOn(shard uint32) sharding.NodeID
@@ -72,7 +75,7 @@ func (v *View) hideUnfitWorkers(c *Call) {
 		if c.Op == pluginapi.OpAllocate {
 			return !v.hasCapacity(who)
 		}
-		return !v.Fleet.Established(who) && v.Cluster().ShardCount(v.Cluster().SlotOf(who)) == 0
+		return !v.Fleet.Proven(who) && v.Cluster().ShardCount(v.Cluster().SlotOf(who)) == 0
 	})
 }
 

@@ -7,8 +7,10 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -159,6 +161,11 @@ func (r *Relay) take(t sharding.TypeName, q *queue, last []*pending, repeat bool
 	}
 	for _, p := range last {
 		add(p, repeat)
+	}
+	if len(q.calls) > maxBatch { // workers that have no lease to lose wait for the others
+		slices.SortStableFunc(q.calls, func(a, b *pending) int {
+			return cmp.Compare(min(b.call.Seen, 1), min(a.call.Seen, 1))
+		})
 	}
 	for len(q.calls) > 0 && len(next) < maxBatch && size < maxBatchBytes {
 		add(q.calls[0], true)
