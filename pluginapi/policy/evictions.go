@@ -11,7 +11,7 @@ import (
 // unowned returns some shards that wait for an owner because no permitted node has room. If shards are not stoppable,
 // one without an owner may just be unused.
 func (e *pairing) unowned() (offers []offer) {
-	if !e.s.Stoppable || e.special == nil && e.hard == 0 || e.p.Homed >= len(e.at) ||
+	if !e.s.Stoppable || e.special == nil && e.hard == 0 || e.p.Homed >= e.present ||
 		len(e.memo.reservations) >= mostReservations/2 {
 		return nil
 	}

@@ -150,12 +150,19 @@ func (t *state) unplaceable() (shards []uint32) {
 	share := t.loads[0].share
 	for i, n := range t.at {
 		shard := uint32(i)
-		listed := n == none || share[n] == 0 || len(shards) < detailed && t.p.Movable(shard)
+		listed := n == none && t.needsOwner(shard) ||
+			n != none && (share[n] == 0 || len(shards) < detailed && t.p.Movable(shard))
 		if listed && !t.isPlaceable(t.rulesOf(shard)) {
 			shards = append(shards, shard)
 		}
 	}
 	return shards
+}
+
+// needsOwner reports whether a shard without an owner is not waiting.
+func (t *state) needsOwner(shard uint32) bool {
+	node, kept := t.p.Kept(shard)
+	return !kept || node != pluginapi.NoTarget
 }
 
 // addWaiting adds the shards that wait for room under a hard limit to the unplaceable ones, and counts them. Once the
@@ -168,7 +175,8 @@ func (t *state) addWaiting(g *pluginapi.Goal, shards []uint32) []uint32 {
 	steps, before := baseSteps, len(shards)
 	for i, n := range t.at {
 		shard := uint32(i)
-		if n != none && t.loads[0].share[n] > 0 || len(t.Require) > 0 && !t.isPlaceable(t.rulesOf(shard)) {
+		needsRoom := n != none && t.loads[0].share[n] == 0 || n == none && t.needsOwner(shard)
+		if !needsRoom || len(t.Require) > 0 && !t.isPlaceable(t.rulesOf(shard)) {
 			continue
 		}
 		hasRoom := func(n int) bool {

@@ -77,6 +77,8 @@ type state struct {
 	p             *pluginapi.Placement
 	asked         []uint32 // the shards of an allocation
 	at            []uint32 // each shard's owner, or the target of its handoff
+	absent        []uint32 // the waiting shards without an owner, which are in no total, mean or goal
+	present       int      // how many other shards there are
 	loads, limits []column
 	spreads       []spread
 	hard          uint32   // the bits of the hard limits that have figures
@@ -110,6 +112,8 @@ func newState(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *state {
 			t.at[b.Shard] = uint32(b.Target)
 		}
 	}
+	t.absent = unownedAmong(s.Waiting, t.at)
+	t.present = max(len(t.at)-len(t.absent), 0)
 	for i, r := range p.Require {
 		t.readRule(r, required<<i)
 	}
@@ -134,6 +138,16 @@ func newState(p *Policy, s *pluginapi.Snapshot, asked ...uint32) *state {
 	}
 	t.awaitFigures()
 	return t
+}
+
+//go:noinline
+func unownedAmong(shards, at []uint32) []uint32 {
+	for _, shard := range shards {
+		if at[shard] != none {
+			return slices.DeleteFunc(slices.Clone(shards), func(shard uint32) bool { return at[shard] != none })
+		}
+	}
+	return shards
 }
 
 // intern returns the index of a value in a list, and appends it if it is new.
@@ -194,6 +208,18 @@ func sumByNode(values, at []uint32, used, missing []int64) {
 	}
 }
 
+// sumOf adds up the known values of some shards, and counts them.
+//
+//go:noinline
+func sumOf(values, shards []uint32) (total, known int64) {
+	for _, shard := range shards {
+		if v := values[shard]; v != pluginapi.UnknownLoad {
+			total, known = total+int64(v), known+1
+		}
+	}
+	return total, known
+}
+
 // readColumn sums a load by node, for only some shards if that is not nil. An unknown figure counts as the mean.
 // If the input lacks the load, each shard counts as 0, or with guess as 1.
 func (t *state) readColumn(of string, only func(uint32) bool, guess bool) column {
@@ -214,6 +240,9 @@ func (t *state) readColumn(of string, only func(uint32) bool, guess bool) column
 				selected[shard] = uint32(c.mean)
 			}
 		}
+		for _, shard := range t.absent {
+			ignored -= int64(bit(!only(shard)))
+		}
 		c.values = selected
 	}
 	nodes, values, known := uint32(len(t.unknown)), c.values, int64(len(c.values))
@@ -221,6 +250,10 @@ func (t *state) readColumn(of string, only func(uint32) bool, guess bool) column
 	sumByNode(values, t.at, used, missing)
 	for n := range used {
 		c.total, known = c.total+used[n], known-missing[n]
+	}
+	if values != nil {
+		total, count := sumOf(values, t.absent)
+		c.total, known = max(c.total-total, 0), max(known-count, 0)
 	}
 	c.used, c.measured = used, of != Shards && !guess && c.total > 0
 	if isMetric(of) && !guess {
@@ -231,7 +264,7 @@ func (t *state) readColumn(of string, only func(uint32) bool, guess bool) column
 	} else if values != nil {
 		c.mean, c.guessed = 1, true // unknown is not 0
 	}
-	c.total += c.mean * (int64(len(t.at)) - known)
+	c.total += c.mean * (int64(t.present) - known)
 	for n := range nodes {
 		t.unknown[n] = t.unknown[n] || missing[n] > 0
 		if values == nil {
@@ -254,8 +287,8 @@ func (t *state) readLoad(l Load) column {
 	}
 	padded := max(c.total, quiet, 1)
 	idle := float64(padded) / float64(max(idlePart, idlePartPerNode*len(t.s.Candidates)))
-	c.whole, c.pad = float64(padded)+idle, (float64(padded-c.total)+idle)/float64(max(len(t.at), 1))
-	c.idle = idle / float64(max(len(t.at), 1))
+	c.whole, c.pad = float64(padded)+idle, (float64(padded-c.total)+idle)/float64(max(t.present, 1))
+	c.idle = idle / float64(max(t.present, 1))
 	return c
 }
 

@@ -237,7 +237,7 @@ func (t *search) appeal(n int, e *entry) (c cost) {
 	}
 	c.breach = ^withLimits(t.common&e.fails, over)
 	for r := range t.loads {
-		c.load -= e.level[r] + 1/(e.share[r]*float64(len(t.at)))
+		c.load -= e.level[r] + 1/(e.share[r]*float64(max(t.present, 1)))
 	}
 	return c
 }

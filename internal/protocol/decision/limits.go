@@ -7,8 +7,8 @@ import (
 )
 
 // Limits counts what each node holds against the hard limits of a policy. A moving shard counts on both of its nodes,
-// and an unknown figure as the mean of the known ones. The units and their bounds are those of package policy, so that
-// both agree on what fits.
+// and an unknown figure as the mean of the known ones, without those of waiting shards. The units and their bounds are
+// those of package policy, so that both agree on what fits.
 type Limits struct {
 	in   *pluginapi.Snapshot
 	list []limit
@@ -86,6 +86,12 @@ func readLimit(t *pluginapi.Term, in *pluginapi.Snapshot) (l limit, measured boo
 			l.guessed[owner] = true
 		}
 	}
+	for _, shard := range in.Waiting {
+		if len(l.values) > 0 && in.Owners[shard] == pluginapi.NoOwner && t.Selects(shard) &&
+			l.values[shard] != pluginapi.UnknownLoad {
+			total, known = total-uint64(l.values[shard]), known-1
+		}
+	}
 	l.mean = total / max(known, 1)
 	return l, known > 0
 }
@@ -122,7 +128,9 @@ func (ls *Limits) FitsAlone(shard uint32, node int) bool {
 
 // FitsInstead reports whether some shards would be within the limits of a node once others have left it.
 func (ls *Limits) FitsInstead(shards, leaving []uint32, node int) bool {
-	return !slices.ContainsFunc(ls.list, func(l limit) bool { return l.used[node]+l.sum(shards) > l.most[node]+l.sum(leaving) })
+	return !slices.ContainsFunc(ls.list, func(l limit) bool {
+		return l.used[node]+l.sum(shards) > l.most[node]+l.sum(leaving)
+	})
 }
 
 func (l *limit) sum(shards []uint32) (total uint64) {
