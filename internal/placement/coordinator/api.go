@@ -311,6 +311,8 @@ type (
 		Input  *pluginapi.Snapshot
 		Shards []uint32 // allocate
 		Class  string   // the selector of the names that the call is about; each has its own memo
+		// Classes has the selectors of all classes that have a name to run.
+		Classes []string
 		// Shadow is the same question to the type's shadow; nil: there is none. Nothing
 		// that comes of it is an event of this machine, so that it has no effect.
 		Shadow *ShadowAsk

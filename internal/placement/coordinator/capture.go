@@ -119,3 +119,9 @@ func (m *Machine) StrategyInput(name sharding.TypeName) *pluginapi.Snapshot {
 	in, _ := v.Input(r.scheduler.Candidates(), func(uint32) bool { return false })
 	return in
 }
+
+// ClassInput returns what the strategy would see now of one class of a named type that this leader has.
+func (m *Machine) ClassInput(name sharding.TypeName, class int) *pluginapi.Snapshot {
+	in, _ := m.runs[name].scheduler.ClassInput(class)
+	return in
+}

@@ -106,6 +106,11 @@ func (v *view) Ask(c *scheduler.Call) {
 	c.ID = m.asks
 	ask := AskStrategy{Ask: c.ID, Type: t.Name(), Spec: c.Spec, Op: c.Op, Input: c.Input, Shards: c.Shards}
 	ask.Term, ask.Seq, ask.Class = m.term, t.StrategySeq(), c.Class
+	for _, class := range t.Classes() {
+		if class.Wanted > 0 {
+			ask.Classes = append(ask.Classes, class.Require)
+		}
+	}
 	if moves := v.r.scheduler.MaxMoves(&shadow.Spec); shadow.On() && moves > 0 {
 		in := *c.Input // nobody changes what it points to
 		in.Config, in.MaxMoves = shadow.Spec.Config, uint64(moves)
