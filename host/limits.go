@@ -3,6 +3,8 @@ package host
 import (
 	"fmt"
 	"time"
+
+	"github.com/droverhq/drover/pluginapi"
 )
 
 // PageBytes is the size of one page of wasm memory.
@@ -27,6 +29,8 @@ const (
 	fuelPerShard = 500
 	fuelPerNode  = 150_000
 	fuelPerPair  = 60 // of a node and a shard to allocate
+	// fuelPerPin is for each pin beyond freePins. In a named type, nearly all shards may be pinned.
+	fuelPerPin, freePins = 2000, 1000
 	// maxDefaultFuel is less than a tight loop can burn within DefaultBudget. So an endless loop is ended by fuel,
 	// which is the same on every machine, and not by the clock, which rolls nothing back. See DESIGN.md.
 	maxDefaultFuel = 400_000_000
@@ -57,6 +61,15 @@ func (l Limits) FuelFor(nodes, shards, asked int) int64 {
 	}
 	grown := fuelPerShard*int64(shards) + int64(nodes)*(fuelPerNode+fuelPerPair*int64(asked))
 	return min(DefaultFuel+grown, maxDefaultFuel)
+}
+
+// FuelOf is FuelFor for an input, with what its pins add.
+func (l Limits) FuelOf(in *pluginapi.Snapshot, asked int) int64 {
+	if l.Fuel != 0 {
+		return l.Fuel
+	}
+	pins := fuelPerPin * int64(max(len(in.Pinned)-freePins, 0))
+	return min(l.FuelFor(len(in.Nodes), len(in.Owners), asked)+pins, maxDefaultFuel)
 }
 
 // WithDefaults returns l with zero fields filled in. Its fuel is then DefaultFuel, and no longer grows.

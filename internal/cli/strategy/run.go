@@ -270,7 +270,7 @@ func (r *runRequest) fuelLimit() int64 {
 	if r.op == pluginapi.OpAllocate {
 		asked = len(r.file.Shards)
 	}
-	return r.limits.FuelFor(len(r.file.Snapshot.Nodes), len(r.file.Snapshot.Owners), asked)
+	return r.limits.FuelOf(&r.file.Snapshot, asked)
 }
 
 // run makes the calls. A refused module is a result, not an error.

@@ -161,7 +161,7 @@ func lacksMemo(rec *host.Record) bool {
 func (p *Replayer) strategy(ctx context.Context, rec *host.Record, in *pluginapi.Input) (*host.Strategy, error) {
 	config := in.Snapshot.Config
 	key := preparedKey{digest: rec.Digest, config: string(config), fuel: rec.FuelLimit, memory: rec.MemoryLimit}
-	if key.fuel == (host.Limits{}).FuelFor(len(in.Snapshot.Nodes), len(in.Snapshot.Owners), len(in.Shards)) {
+	if key.fuel == (host.Limits{}).FuelOf(&in.Snapshot, len(in.Shards)) {
 		key.fuel = 0 // calls of all sizes then share one prepared strategy
 	}
 	if rec.Digest == (host.Digest{}) {

@@ -27,7 +27,7 @@ const (
 
 // nearLimit says which limit on fuel or memory a call has nearly reached, or returns "".
 func nearLimit(a *coordinator.AskStrategy, c host.CallFigures) string {
-	fuel := host.Limits{Fuel: int64(a.Spec.Fuel)}.FuelFor(len(a.Input.Nodes), len(a.Input.Owners), len(a.Shards))
+	fuel := host.Limits{Fuel: int64(a.Spec.Fuel)}.FuelOf(a.Input, len(a.Shards))
 	memory := cmp.Or(a.Spec.Memory, host.DefaultMemoryPages*host.PageBytes)
 	_, isBuiltin := strategies.NameOf(a.Spec.Digest)
 	switch {
