@@ -129,6 +129,9 @@ func checkTerms(ctx context.Context, rt *host.Runtime, c *config.Config, t confi
 	if lack := swap.UndeclaredMetrics(t, d); lack != nil {
 		refused = append(refused, lack.Detail+"; "+lack.Hint)
 	}
+	if why := swap.SelectsByNumber(sharding.TypeName(t.Name), t.Worker.Named, d); why != nil {
+		refused = append(refused, why.Detail+"; "+why.Hint)
+	}
 	if len(d.Require) == 0 || !config.HasStandbys(t) {
 		return nil, refused
 	}

@@ -141,8 +141,11 @@ func shardsCell(l spec.ShardList) string {
 		return "0"
 	}
 	var first []string
-	for _, shard := range l.First[:min(len(l.First), 3)] {
+	for k, shard := range l.First[:min(len(l.First), 3)] {
 		first = append(first, fmt.Sprint("#", shard))
+		if k < len(l.Names) {
+			first[k] = fmt.Sprintf("%q", l.Names[k])
+		}
 	}
 	if l.Count > len(first) {
 		first = append(first, "...")

@@ -3,13 +3,14 @@ package cli
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/droverhq/drover/internal/api/plan"
 	"github.com/droverhq/drover/internal/base/tomldoc"
 	"github.com/droverhq/drover/internal/cli/strategy"
 )
 
-// scenariosOf returns a scenario file with one scenario for each type of a state.
+// scenariosOf returns a scenario file with one scenario for each type of a state, or each class of its names.
 func scenariosOf(ctx context.Context, state plan.State) ([]byte, error) {
 	inputs, err := plan.Inputs(ctx, state)
 	if err != nil {
@@ -22,7 +23,7 @@ func scenariosOf(ctx context.Context, state plan.State) ([]byte, error) {
 			return nil, fmt.Errorf("scenario of %s: %w", in.Snapshot.Type, err)
 		}
 		file = fmt.Appendf(file, "\n[[scenario]]\nname = %s\nop = \"play\"\nevents = []\nexpect.failures_at_most = 0\n",
-			tomldoc.QuoteText(in.Snapshot.Type))
+			tomldoc.QuoteText(strings.TrimSpace(in.Snapshot.Type+" "+in.Class)))
 		file = strategy.AppendTable(file, table)
 	}
 	return file, nil

@@ -17,7 +17,7 @@ func (e Event) String() string {
 	switch e.Kind {
 	case Demand:
 		return fmt.Sprintf("%s: %s at %d/s", e.Kind, which, e.Rate)
-	case Unpin:
+	case Unpin, Remove, Add:
 		return fmt.Sprintf("%s %s", e.Kind, which)
 	case Pin:
 		return fmt.Sprintf("%s to %s %s", e.Kind, e.Node, shardsText(e.Shards))
@@ -78,6 +78,8 @@ func (w *world) happen(e Event) {
 		} else if w.c.has(e.Shards) {
 			w.c.unpin(e.Shards)
 		}
+	case Remove, Add:
+		w.setVacant(e.Shards, e.Kind == Remove)
 	case Reshard:
 		w.reshard()
 	case Elect:

@@ -28,6 +28,8 @@ type GoalReport struct {
 	Unplaceable int `json:"unplaceable,omitempty"`
 	// Unmet describes broken rules, including those that the strategy cannot repair.
 	Unmet []string `json:"unmet,omitempty"`
+	// Class is the rule of the names that the report is about. A simulation leaves it empty.
+	Class string `json:"class,omitempty"`
 }
 
 // String returns the report in one sentence.

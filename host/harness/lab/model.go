@@ -155,8 +155,10 @@ func (p *modelRun) begin(n int) error {
 		p.rounds[0].Events, first.cycles = append(p.rounds[0].Events, e), false
 		clear(first.seen)
 	}
-	if first.onDemand {
-		p.model.RequestShards(typeName(0), first.unused)
+	for i, w := range p.worlds {
+		if w.onDemand || len(w.vacant) > 0 {
+			p.model.RequestShards(typeName(i), slices.Sorted(slices.Values(slices.Concat(w.unused, w.vacant))))
+		}
 	}
 	return nil
 }
@@ -168,14 +170,15 @@ func (p *modelRun) happen(e Event) error {
 	if p.judge != nil {
 		p.judge.Event()
 	}
+	rebuilds := e.Kind == Reshard || e.Kind == Remove || e.Kind == Add
 	switch {
 	case e.Kind == Demand && first.o.Workload != nil:
 		return nil
-	case e.Kind == Reshard:
+	case rebuilds:
 		p.finish()
 	}
 	for i, w := range p.worlds {
-		if i == 0 || e.Kind != Pin && e.Kind != Unpin && e.Kind != Reshard {
+		if i == 0 || e.Kind != Pin && e.Kind != Unpin && !rebuilds {
 			w.happen(e)
 			w.tally()
 		}
@@ -184,7 +187,7 @@ func (p *modelRun) happen(e Event) error {
 		return c.err
 	}
 	switch at := c.s.NodeIndex(e.Node); {
-	case e.Kind == Reshard: // it takes no time here, and strategies are not called during a real one
+	case rebuilds: // it takes no time here, and strategies are not called during a real reshard
 		return p.build()
 	case e.Kind == Elect:
 		p.model.Reelect()
@@ -230,7 +233,9 @@ func (p *modelRun) setPins(old []pluginapi.Pin) {
 		p.model.Pin(typeName(0), pin.Shard, "")
 	}
 	for _, pin := range slices.Backward(c.s.Pinned) {
-		p.model.Pin(typeName(0), pin.Shard, sharding.NodeID(c.name(pin.Node)))
+		if !isAmong(p.worlds[0].vacant, pin.Shard) {
+			p.model.Pin(typeName(0), pin.Shard, sharding.NodeID(c.name(pin.Node)))
+		}
 	}
 }
 

@@ -91,7 +91,8 @@ func (w *world) typeSpec(name sharding.TypeName) model.TypeSpec {
 	t := model.TypeSpec{Name: name, Standbys: len(w.c.standbys()), Load: w.meter.reported}
 	t.Proxy = t.Load.Bytes == nil && t.Load.Metric(pluginapi.MetricConnections) != nil
 	t.Like = &protocol.RegionInfo{Place: "eager", Persistence: protocol.PersistEmbedded}
-	if w.onDemand {
+	w.vacant = w.c.vacant()
+	if w.onDemand || len(w.vacant) > 0 {
 		t.Like.Place = "on_demand"
 	}
 	if s.Stoppable {
@@ -117,7 +118,7 @@ func (w *world) typeSpec(name sharding.TypeName) model.TypeSpec {
 		}
 	}
 	for _, shard := range s.Waiting {
-		if owner := s.OwnerOf(shard); owner == pluginapi.NoTarget || s.Nodes[owner].State != pluginapi.StateAway {
+		if owner := s.OwnerOf(shard); owner != pluginapi.NoTarget && s.Nodes[owner].State != pluginapi.StateAway {
 			t.Replicas[shard] = []sharding.NodeID{model.Unlisted}
 		}
 	}
@@ -131,6 +132,7 @@ func (p *modelRun) follow() {
 	}
 	for i, w := range p.worlds {
 		if in := p.model.Machine.StrategyInput(typeName(i)); in != nil {
+			w.showVacant(in)
 			p.takePlacement(i, in)
 		}
 		w.noteVisits(p.rounds[0].Number)

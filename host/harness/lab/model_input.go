@@ -85,6 +85,7 @@ func (p *modelRun) describe(w *world, in *pluginapi.Snapshot) {
 	load.Read, load.Write = column(load.Read, has.Read, n), column(load.Write, has.Write, n)
 	load.Work, load.Bytes = column(load.Work, has.Work, n), column(load.Bytes, has.Bytes, n)
 	w.c.showMetrics(in, w.meter.round < w.meter.knownFrom)
+	w.showVacant(in)
 	var stored uint64
 	for _, size := range has.Bytes {
 		stored += size

@@ -38,13 +38,15 @@ const (
 	Elect                            // another node leads: the strategy loses its memo
 	Mute                             // a node's polls fail: its metrics and those of its shards are unknown
 	Unmute                           // they succeed again
+	Remove                           // the names of shards are deleted: their numbers wait, without an owner or load
+	Add                              // new names take those numbers
 )
 
 var eventNames = [...]string{
 	Join: "join", Leave: "leave", Crash: "crash", Demand: "demand", Drain: "drain", Unreachable: "unreachable",
 	Away: "away",
 	Up:   "up", Weigh: "weigh", Upgrade: "upgrade", Pin: "pin", Unpin: "unpin", Slow: "slow", Fail: "fail",
-	Reshard: "reshard", Elect: "elect", Mute: "mute", Unmute: "unmute",
+	Reshard: "reshard", Elect: "elect", Mute: "mute", Unmute: "unmute", Remove: "remove", Add: "add",
 }
 
 // EventKinds returns the names of the kinds.
@@ -260,6 +262,8 @@ func (w *world) quietRounds() int {
 }
 
 type world struct {
+	vacant []uint32 // when the model was built
+
 	s       *Strategy
 	o       Options
 	c       *Cluster

@@ -108,6 +108,7 @@ var eventKeys = map[lab.EventKind][]string{
 	lab.Weigh: {"node!", "weight!"}, lab.Upgrade: {"node!", "version!"}, lab.Pin: {"node!", "shards!"},
 	lab.Unpin: {"shards"}, lab.Slow: {"node!", "factor!"}, lab.Fail: {"node!", "share!"},
 	lab.Reshard: {}, lab.Elect: {}, lab.Mute: {"node!"}, lab.Unmute: {"node!"},
+	lab.Remove: {"shards!"}, lab.Add: {"shards!"},
 }
 
 // nodeKeys are those of a node of the cluster, beside its name.

@@ -59,6 +59,9 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Trial) 
 	}
 	for _, t := range s.State.Types() {
 		count, _ := s.State.NumShards(t)
+		if named := s.NamedType(t); named != nil {
+			count = uint32(named.NumWanted())
+		}
 		v.Types = append(v.Types,
 			spec.PlanTypeView{Type: t, Shards: int(count), Now: *now[t], AtOnce: *first[t], Recovered: *last[t]})
 	}

@@ -23,14 +23,44 @@ const maxRehearsedNodes, maxRehearsedShards = 32, 1000
 // maxScaledShards bounds the memory that a rehearsal takes from a node's entities.
 const maxScaledShards = 1_000_000
 
-// rehearseLarge plays the phases on a small copy of the cluster. Only a call at full size shows whether a strategy
-// fits its limits, so it makes one of each operation too.
+// maxRehearsedClasses bounds the time that a named type takes.
+const maxRehearsedClasses = 4
+
+// rehearseLarge rehearses each input of a type. Of many classes, it takes the largest and the one with the fewest
+// workers.
 func rehearseLarge(
 	ctx context.Context, full *model.Model, t sharding.TypeName, next protocol.StrategySpec, calls Strategies,
 	allowed []finding.Name,
 ) (found []finding.Finding, err error) {
 	full.Elect()
-	in := full.Machine.StrategyInput(t)
+	inputs := inputsOf(full, t)
+	if len(inputs) > maxRehearsedClasses {
+		slices.SortStableFunc(inputs[maxRehearsedClasses-1:], func(a, b Input) int {
+			return len(a.Snapshot.Candidates) - len(b.Snapshot.Candidates)
+		})
+		inputs = inputs[:maxRehearsedClasses]
+	}
+	for k := 0; k < len(inputs) && err == nil; k++ {
+		var more []finding.Finding
+		more, err = rehearseInput(ctx, full, inputs[k].Snapshot, t, next, calls, allowed)
+		for _, f := range more {
+			if inputs[k].Class != "" {
+				f.Detail = fmt.Sprintf("among the names that require %q, %s", inputs[k].Class, f.Detail)
+			}
+			if !slices.ContainsFunc(found, func(other finding.Finding) bool { return other.Name == f.Name }) {
+				found = append(found, f)
+			}
+		}
+	}
+	return found, err
+}
+
+// rehearseInput plays the phases on a small copy of the cluster. Only a call at full size shows whether a strategy
+// fits its limits, so it makes one of each operation too.
+func rehearseInput(
+	ctx context.Context, full *model.Model, in *pluginapi.Snapshot, t sharding.TypeName, next protocol.StrategySpec,
+	calls Strategies, allowed []finding.Name,
+) (found []finding.Finding, err error) {
 	if in == nil {
 		return nil, nil
 	}
@@ -109,10 +139,9 @@ func callAtFullSize(
 	freed := in
 	freed.Owners = slices.Clone(in.Owners)
 	allocate := coordinator.AskStrategy{Type: t, Spec: spec, Op: pluginapi.OpAllocate, Input: &freed}
-	most := scheduler.ShardsPerCallOn(len(in.Nodes))
+	most, placement := scheduler.ShardsPerCallOn(len(in.Nodes)), in.Placement()
 	for i := range uint32(len(in.Owners)) {
-		free := !in.IsBusy(i) && in.PinnedTo(i) == pluginapi.NoTarget
-		if free && len(allocate.Shards) < most && !slices.Contains(in.Waiting, i) {
+		if len(allocate.Shards) < most && placement.Movable(i) {
 			allocate.Shards, freed.Owners[i] = append(allocate.Shards, i), pluginapi.NoOwner
 		}
 	}
@@ -137,7 +166,7 @@ func callAtFullSize(
 		}
 		if reply.Terms != nil {
 			isOwned := func(owner uint32) bool { return owner != pluginapi.NoOwner }
-			excused = len(slices.DeleteFunc(slices.Clone(in.Owners), isOwned))
+			excused = max(len(slices.DeleteFunc(slices.Clone(in.Owners), isOwned))-len(in.Waiting), 0)
 		}
 	}
 	if s, has := calls.(subjects); has {

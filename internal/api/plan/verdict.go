@@ -7,6 +7,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/simulator/model"
@@ -42,11 +43,14 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 		forbidden[w] = []sharding.TypeName{w.WorksOn}
 	}
 	var holders []*model.Node
+	hasWorker := s.classCheck()
 	for t, r := range s.Shards {
-		v, sh := views[t.Name], t.Shard(r.Shard)
+		v, sh, named := views[t.Name], t.Shard(r.Shard), s.NamedType(t.Name)
 		holders = s.Holders(holders[:0], r)
 		switch {
-		case !sh.Exists, when == atOnce && r.State == protocol.Unassigned && accepted[t.Name]:
+		case !sh.Exists, named != nil && !named.Wanted(uint32(r.Shard)):
+			continue
+		case when == atOnce && r.State == protocol.Unassigned && accepted[t.Name] && hasWorker(named, r.Shard):
 			continue
 		case when == withoutQuorum || r.Owner.IsZero() || len(holders) == 0:
 			v.Down.Add(r.Shard)
@@ -66,7 +70,34 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 			v.AgainstRule.Add(r.Shard)
 		}
 	}
+	for _, t := range s.State.Types() {
+		named := s.NamedType(t)
+		for _, list := range []*spec.ShardList{&views[t].Down, &views[t].AgainstRule} {
+			for k := 0; named != nil && k < len(list.First); k++ {
+				list.Names = append(list.Names, named.Item(uint32(list.First[k])).Name)
+			}
+		}
+	}
 	return views
+}
+
+// classCheck returns a function that reports whether the rule of a shard's name, if any, permits a worker that may get
+// shards.
+func (s *simulation) classCheck() func(named *metadata.Type, shard sharding.ShardID) bool {
+	known := map[*metadata.Class]bool{}
+	return func(named *metadata.Type, shard sharding.ShardID) bool {
+		if named == nil {
+			return true
+		}
+		k := named.ClassOf(uint32(shard))
+		class := &named.Classes()[k]
+		if _, is := known[class]; !is {
+			known[class] = slices.ContainsFunc(s.Accepting(named.Name()), func(w *model.Node) bool {
+				return named.NodeOf(w.Member).InClass(k)
+			})
+		}
+		return known[class]
+	}
 }
 
 // countCheck returns a function that reports whether a shard's replicas fall short of the atleast in a type's require.

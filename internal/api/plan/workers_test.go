@@ -20,6 +20,12 @@ import (
 // withWorkers adds the worker type poller to a cluster. Its workers are named like the nodes, and dealt to the same
 // zones. Each has perWorker shards with a cost of 10, and may have most.
 func withWorkers(t testing.TB, workers, perWorker int, most uint32) State {
+	return withFleet(t, workers, perWorker, most, false)
+}
+
+// withFleet is withWorkers, with workers that prepare and names if named is set. Shard i is then called si, and every
+// second one requires the zone of its owner. Of further names, one is paused, and the others have been deleted.
+func withFleet(t testing.TB, workers, perWorker int, most uint32, named bool) State {
 	from := triples.state(t)
 	state := coordinator.NewState(coordinator.Mutations{})
 	require.NoError(t, state.Restore(from.Leader.Snapshot))
@@ -29,18 +35,35 @@ func withWorkers(t testing.TB, workers, perWorker int, most uint32) State {
 		Type: "poller", NumShards: uint32(shards),
 		Workers: &protocol.WorkerSettings{Lease: 10_000, Timeout: 30_000, MaxShards: most, Metrics: []string{"cost"}},
 	}}
+	if named {
+		regions[1].NumShards, regions[1].Workers.MaxNames = sharding.MaxShards, sharding.MaxShards
+	}
 	state.FiledRules("kv", func(_ sharding.NodeID, g *protocol.RegionInfo) { regions[0] = *g })
 	register := &protocol.RegisterNode{Member: first.Member, Info: first.Info, Regions: regions}
 	apply(protocol.Entry{Kind: protocol.KindRegister, Register: register})
 	active := &protocol.SetStrategy{Type: "poller", Spec: builtinSpec("leastshard")}
 	active.Spec.Source = "active"
 	apply(protocol.Entry{Kind: protocol.KindSetStrategy, SetStrategy: active})
+	edit := func(e protocol.EditNames) {
+		e.Type = "poller"
+		apply(protocol.Entry{Kind: protocol.KindEditNames, EditNames: &e})
+	}
+	var unwanted []string
+	for i := 0; named && i < 3*shards; i++ {
+		name := protocol.NamedShard{Name: fmt.Sprint("s", i)}
+		if i >= shards {
+			unwanted = append(unwanted, name.Name)
+		} else if i%2 == 1 {
+			name.Require = fmt.Sprint("zone=z", i/perWorker%3)
+		}
+		edit(protocol.EditNames{Put: []protocol.NamedShard{name}})
+	}
 	changes := protocol.WorkerChanges{Type: "poller"}
 	homes := &protocol.AssignHomes{Type: "poller", Decision: protocol.Decision{Cause: protocol.CauseOperator}}
 	for k := range workers {
 		id := sha256.Sum256(fmt.Append(nil, "worker", k))
 		who := sharding.Member{Node: sharding.NodeID(fmt.Sprint("n", k)), Incarnation: sharding.Incarnation(id[:])}
-		info := protocol.NodeInfo{Zone: fmt.Sprint("z", k%3)}
+		info := protocol.NodeInfo{Zone: fmt.Sprint("z", k%3), Prepares: named}
 		changes.Joined = append(changes.Joined, protocol.JoinedWorker{Member: who, Info: info})
 		cost := protocol.Metric{Type: "poller", Name: "cost"}
 		for i := range perWorker {
@@ -55,6 +78,12 @@ func withWorkers(t testing.TB, workers, perWorker int, most uint32) State {
 	apply(protocol.Entry{Kind: protocol.KindUpdateWorkers, UpdateWorkers: update})
 	if workers > 0 {
 		apply(protocol.Entry{Kind: protocol.KindAssignHomes, AssignHomes: homes})
+	}
+	if named {
+		homes.Homes = []protocol.Home{{Shard: sharding.ShardID(shards), Owner: changes.Joined[0].Member}}
+		apply(protocol.Entry{Kind: protocol.KindAssignHomes, AssignHomes: homes})
+		edit(protocol.EditNames{Pause: unwanted[:1], Delete: unwanted[1:]})
+		shards = int(state.Type("poller").NumShards())
 	}
 	var err error
 	from.Leader.Snapshot, err = state.Snapshot()

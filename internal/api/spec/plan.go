@@ -168,6 +168,7 @@ type PlanShardsView struct {
 type ShardList struct {
 	Count int                `json:"count"`
 	First []sharding.ShardID `json:"first,omitempty"`
+	Names []string           `json:"names,omitempty"` // of First, in a named type
 }
 
 // Add counts a shard.

@@ -60,6 +60,9 @@ func (g *group) aimAt(goal *pluginapi.Goal) {
 	}
 }
 
+// numPresent counts the shards that are not waiting.
+func numPresent(in *pluginapi.Snapshot) int { return len(in.Owners) - len(in.Waiting) }
+
 // withPins returns an input in which some more shards are pinned to their owners.
 func withPins(in *pluginapi.Snapshot, shards []uint32) *pluginapi.Snapshot {
 	out, p := *in, in.Placement()
@@ -107,7 +110,7 @@ func (g *group) isLight() bool {
 	}
 	switch g.stated() {
 	case Traffic:
-		return sum(floats(g.in.Load.RateSlow))/1000 < lightRate*nodes || bytes > largeShard*float64(len(g.in.Owners))
+		return sum(floats(g.in.Load.RateSlow))/1000 < lightRate*nodes || bytes > largeShard*float64(numPresent(g.in))
 	case Bytes:
 		return bytes < lightBytes*nodes
 	}
@@ -174,7 +177,7 @@ func (g *group) judgeHash() []finding.Finding {
 		free[n], weight = float64(len(g.movable(n))), weight+g.weights[n]
 	}
 	known := sum(free)
-	total := max(float64(len(g.in.Owners)-len(g.goal.Fixed)), known)
+	total := max(float64(numPresent(g.in)-len(g.goal.Fixed)), known)
 	for _, n := range g.nodes {
 		var name finding.Name
 		part := g.weights[n] / weight

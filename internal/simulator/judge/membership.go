@@ -17,7 +17,7 @@ func (s *Subject) excessMoves(settled *pluginapi.Snapshot, percent uint64) strin
 	at := slices.IndexFunc(settled.Candidates, func(n int) bool {
 		return counts[n] > 0 && !slices.ContainsFunc(settled.Pinned, func(p pluginapi.Pin) bool { return p.Node == n })
 	})
-	if at < 0 || len(settled.Candidates) < 2 || len(settled.Busy)+len(settled.Waiting) > 0 {
+	if at < 0 || len(settled.Candidates) < 2 || len(settled.Busy) > 0 {
 		return ""
 	}
 	node, in := settled.Candidates[at], withOwnNodes(settled)
@@ -26,7 +26,7 @@ func (s *Subject) excessMoves(settled *pluginapi.Snapshot, percent uint64) strin
 			return ""
 		}
 		return fmt.Sprintf("if node %s %s, it moves %d of %s where %d would do, and its goal allows %d%% of that",
-			in.Nodes[node].Name, event, moves, count(len(in.Owners), "shard"), least, percent)
+			in.Nodes[node].Name, event, moves, count(numPresent(in), "shard"), least, percent)
 	}
 	in.Owners, in.Standby, in.Standby2, in.Joining = slices.Clone(in.Owners), nil, nil, nil
 	in.MaxMoves = uint64(len(in.Owners))

@@ -34,6 +34,8 @@ type Report struct {
 	Unplaceable int `json:"unplaceable,omitempty"`
 	// Unmet describes broken rules, including those that the strategy cannot repair.
 	Unmet []string `json:"unmet,omitempty"`
+	// Class is the rule of the names that the report is about, if they have one.
+	Class string `json:"class,omitempty"`
 }
 
 // Assess asks for the goal, and compares the input's placement with it. It returns nil if the strategy states no goal.
@@ -161,7 +163,11 @@ func (r *Report) String() string {
 	default:
 		parts = append(parts, distance)
 	}
-	return cmp.Or(strings.Join(parts, "; "), "no violation")
+	text := cmp.Or(strings.Join(parts, "; "), "no violation")
+	if r.Class != "" {
+		text += fmt.Sprintf(" (among the names that require %q)", r.Class)
+	}
+	return text
 }
 
 // shownUnmet is enough for the requirements and the limits of a policy.

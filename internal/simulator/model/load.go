@@ -92,7 +92,7 @@ func (m *Model) restoreLoads() {
 		status, _ := m.Machine.ReshardStatus(name)
 		for i, load := range m.from.Loads[name] {
 			r, _ := m.State.Shard(name, sharding.ShardID(i))
-			exists := i < int(status.Initial) || r.Split >= protocol.SplitSwitched
+			exists := t.Workers || i < int(status.Initial) || r.Split >= protocol.SplitSwitched
 			t.shards = append(t.shards, &Shard{CapturedLoad: load, Exists: exists, Zones: ZonesOf(m.Holders(nil, &r))})
 		}
 		m.Types[name] = t

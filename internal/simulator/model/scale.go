@@ -19,7 +19,8 @@ import (
 // hot shard stays hot. One further shard on each host stands for the load of all other types.
 //
 // Workers become nodes without state in the copy. A strategy sees no difference, and the limits of a worker type, which
-// would only delay it, are gone.
+// would only delay it, are gone. Of a named type, the copy has one class: its workers, its names, and the names of other
+// classes on those workers, which stay pinned.
 
 // The size of a copy.
 const (
@@ -32,11 +33,17 @@ const otherTypes sharding.TypeName = "\x00"
 
 // ScaleDown returns a small copy of the cluster, or nil if no host has a shard. seen is the strategy's input.
 func (m *Model) ScaleDown(name sharding.TypeName, seen *pluginapi.Snapshot) (*coordinator.Capture, error) {
-	in := new(*seen)
+	in, named := new(*seen), m.NamedType(name) != nil
 	in.Pinned = filter(in.Pinned, func(p pluginapi.Pin) bool { // the host's own holds, as for a split, are temporary
+		if named {
+			return true
+		}
 		x, _ := m.State.Explain(name, sharding.ShardID(p.Shard))
 		return x.Pin != ""
 	})
+	if !named {
+		in.Waiting = nil
+	}
 	hosts := m.sampleHosts(name, in)
 	groups := mergeShards(in, hosts)
 	if len(hosts) == 0 || len(groups) == 0 {
@@ -91,7 +98,10 @@ func (m *Model) ScaleDown(name sharding.TypeName, seen *pluginapi.Snapshot) (*co
 // hosts, so that a rare zone, role or tag is in the sample too.
 func (m *Model) sampleHosts(name sharding.TypeName, in *pluginapi.Snapshot) (hosts []int) {
 	for _, n := range m.Accepting(name) {
-		hosts = append(hosts, in.NodeIndex(string(n.Member.Node)))
+		k := in.NodeIndex(string(n.Member.Node))
+		if m.NamedType(name) == nil || in.IsCandidate(k) {
+			hosts = append(hosts, k)
+		}
 	}
 	slices.SortFunc(hosts, func(a, b int) int { // a shuffle, in case each host is of its own kind
 		x, y := incarnationOf(in.Nodes[a].Name), incarnationOf(in.Nodes[b].Name)
@@ -118,18 +128,19 @@ func takeTurns(hosts []int, kindOf func(host int) string) {
 }
 
 // mergeShards divides the shards of some hosts into about scaledShards groups. The shards of a group have the same
-// owner, and are all pinned or none. A few shards without an owner are added, for allocations.
+// owner, and are all pinned or none. A few shards without an owner are added, for allocations, unless they are waiting.
 func mergeShards(in *pluginapi.Snapshot, hosts []int) (groups [][]uint32) {
 	lists, total := make([][]uint32, 2*len(hosts)), 0
+	held := pinnedOrWaiting(in)
 	for i, owner := range in.Owners {
 		shard := uint32(i)
 		k, sampled := slices.BinarySearch(hosts, in.OwnerOf(shard))
-		if in.PinnedTo(shard) != pluginapi.NoTarget {
+		if held[shard] {
 			k += len(hosts)
 		}
 		if sampled {
 			lists[k], total = append(lists[k], shard), total+1
-		} else if owner == pluginapi.NoOwner && len(groups) < len(hosts) {
+		} else if owner == pluginapi.NoOwner && !held[shard] && len(groups) < len(hosts) {
 			groups = append(groups, []uint32{shard})
 		}
 	}
@@ -142,6 +153,17 @@ func mergeShards(in *pluginapi.Snapshot, hosts []int) (groups [][]uint32) {
 	}
 	slices.SortFunc(groups, func(a, b []uint32) int { return cmp.Compare(a[0], b[0]) })
 	return groups
+}
+
+func pinnedOrWaiting(in *pluginapi.Snapshot) []bool {
+	held := make([]bool, len(in.Owners))
+	for _, p := range in.Pinned {
+		held[p.Shard] = in.Owners[p.Shard] != pluginapi.NoOwner
+	}
+	for _, shard := range in.Waiting {
+		held[shard] = true
+	}
+	return held
 }
 
 // replicasOf returns the owner of a shard, and those of its standbys that are on some hosts.

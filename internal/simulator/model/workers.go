@@ -61,6 +61,14 @@ func (m *Model) Accepting(name sharding.TypeName) []*Node {
 	})
 }
 
+// NamedType returns nil unless the state has a named type of that name.
+func (m *Model) NamedType(name sharding.TypeName) *metadata.Type {
+	if t := m.State.Type(name); t != nil && t.Named() {
+		return t
+	}
+	return nil
+}
+
 // IsForbidden reports whether a worker does not match the require of its type.
 func (m *Model) IsForbidden(w *Node) bool { return m.workerType(w.WorksOn).NodeOf(w.Member).Forbidden }
 

@@ -79,6 +79,9 @@ func generate(seed uint64, p *profile, o *Options) *history {
 		h.steps = append(h.steps, g.drawStep())
 	}
 	h.steps = append(h.steps, g.drawLastStep(k))
+	if k%4 == 1 { // the last step has brought no trouble
+		h.steps = append(h.steps, g.editNames()...)
+	}
 	return h
 }
 

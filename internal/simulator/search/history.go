@@ -85,7 +85,7 @@ type event struct {
 	round  int
 	kind   lab.EventKind
 	node   node
-	shards []int // of a pin
+	shards []int // of a pin, or that are removed or added
 }
 
 // largeMiB is the size of a large shard. A few of them fill a disk.

@@ -190,6 +190,22 @@ func TestFindsAndShrinks(t *testing.T) {
 	}
 }
 
+// countsVacant takes vacant numbers for shards, so it sees no node above the mean.
+type countsVacant struct{ balancer }
+
+func (b countsVacant) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
+	isVacant := func(i uint32) bool { return s.Load.Bytes != nil && s.Load.Bytes[i] == 0 }
+	if slices.ContainsFunc(s.Waiting, isVacant) &&
+		slices.Max(s.Placement().Counts) <= len(s.Owners)/len(s.Candidates) {
+		return pluginapi.Plan{}, nil
+	}
+	return b.balancer.Rebalance(s)
+}
+
+func TestFindsAMistakeWithVacantNumbers(t *testing.T) {
+	assert.Contains(t, firstOf(t, lab.Native("broken", countsVacant{}), finding.UnusedNode).Scenario, `"remove"`)
+}
+
 // waiter allocates nothing while only some nodes have reported.
 type waiter struct{ balancer }
 

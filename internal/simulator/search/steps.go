@@ -49,6 +49,14 @@ func (g *generator) drawLastStep(k int) step {
 	return g.drawStep()
 }
 
+// editNames removes many shards, as from a named type, and then uses some of their numbers again while a node joins.
+func (g *generator) editNames() []step {
+	gone := g.Perm(g.shards)[:max(g.shards*pick(g, 1, 2, 3)/4, 1)]
+	remove := event{round: 1, kind: lab.Remove, shards: slices.Sorted(slices.Values(gone))}
+	add := event{round: 1, kind: lab.Add, shards: remove.shards[:(len(gone)+3)/4]}
+	return []step{{events: []event{remove}}, {events: []event{add, g.join(2)}}}
+}
+
 func eventOf(round int, kind lab.EventKind, n node) event {
 	return event{round: round, kind: kind, node: node{name: n.name}}
 }

@@ -19,6 +19,8 @@ import (
 type Declared struct {
 	Require []pluginapi.Term // at most pluginapi.MaxTerms
 	Metrics []string         // that its limits and balances name
+	// ByNumber is the label of the first term that selects or groups shards by their numbers, or "".
+	ByNumber string
 }
 
 // ErrSlowGoal says that a module exports no terms, and that its goal has timed out. It comes with host.ErrBudget.
@@ -59,7 +61,12 @@ func DeclaredBy(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snap
 		d.Require, err = requireOfGoal(ctx, strategy, in)
 		return d, cmp.Or(err, ctx.Err())
 	}
+	before := map[pluginapi.TermKind]int{}
 	for _, term := range terms.List {
+		if term.Shards != nil || term.Groups != nil {
+			d.ByNumber = cmp.Or(d.ByNumber, term.Kind.Label(term.Name, before[term.Kind]))
+		}
+		before[term.Kind]++
 		switch term.Kind {
 		case pluginapi.TermRequire:
 			d.Require = append(d.Require, term)

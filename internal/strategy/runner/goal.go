@@ -1,6 +1,8 @@
 package runner
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -17,10 +19,13 @@ import (
 // goalInterval is the time between two goal calls for a type whose nodes and owners do not change.
 const goalInterval = 10 * time.Second
 
-// goalState is what the leader knows of the goal of one active strategy. Strategist.mu guards it.
-type goalState struct {
+// goals is what the leader knows of the goal of one active strategy. Strategist.mu guards it.
+type goals struct {
 	term, seq uint64 // of the leader and the strategy
+	byClass   map[string]*goalState
+}
 
+type goalState struct {
 	calling bool
 	asked   time.Time
 	layout  uint64        // layoutOf the last call's input
@@ -44,10 +49,13 @@ func layoutOf(in *pluginapi.Snapshot) (sum uint64) {
 func (s *Strategist) goalStateOf(a *coordinator.AskStrategy) *goalState {
 	g := s.goals[a.Type]
 	if g == nil || g.term != a.Term || g.seq != a.Seq {
-		g = &goalState{term: a.Term, seq: a.Seq}
+		g = &goals{a.Term, a.Seq, map[string]*goalState{}}
 		s.goals[a.Type] = g
 	}
-	return g
+	state := cmp.Or(g.byClass[a.Class], &goalState{})
+	maps.DeleteFunc(g.byClass, func(class string, _ *goalState) bool { return !slices.Contains(a.Classes, class) })
+	g.byClass[a.Class] = state
+	return state
 }
 
 // updateGoal follows a rebalance that has worked. A call that has failed is repeated only after the interval.
@@ -97,8 +105,8 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 // unplaceable counts the shards whose rules permit neither a candidate nor an owner that is up. A goal considers only
 // the candidates, from which prefer or health may have removed a node that the leader uses all the same.
 func unplaceable(d Declared, in *pluginapi.Snapshot) (shards int) {
-	offered := map[uint64]bool{} // by the rules of a shard
-	for shard, owner := range in.Owners {
+	offered := map[uint64]bool{}          // by the rules of a shard
+	for shard, owner := range in.Owners { // it only bounds the goal's own count, so waiting shards do no harm
 		rules := d.rulesOf(uint32(shard))
 		if _, known := offered[rules]; !known {
 			offered[rules] = slices.ContainsFunc(in.Candidates, func(n int) bool { return d.permits(rules, n) })
@@ -113,14 +121,35 @@ func unplaceable(d Declared, in *pluginapi.Snapshot) (shards int) {
 }
 
 // Goal returns how far a type was from its goal at a rebalance of this leader's term, and how long ago. It returns nil
-// if that is not known. The caller must not change the report.
-func (s *Strategist) Goal(t sharding.TypeName, term uint64) (*judge.Report, time.Duration) {
+// if that is not known. Of a named type it returns the worst class, with the unplaceable names of all. The caller must
+// not change the report.
+func (s *Strategist) Goal(t sharding.TypeName, term uint64) (worst *judge.Report, age time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if g := s.goals[t]; g != nil && g.term == term && g.report != nil {
-		return g.report, time.Since(g.asked)
+	g, unplaceable := s.goals[t], 0
+	if g == nil || g.term != term {
+		return nil, 0
 	}
-	return nil, 0
+	for _, class := range slices.Sorted(maps.Keys(g.byClass)) {
+		state := g.byClass[class]
+		if state.report == nil {
+			continue
+		}
+		unplaceable += state.report.Unplaceable
+		if worst == nil || isWorse(state.report, worst) {
+			worst, age = new(*state.report), time.Since(state.asked)
+			worst.Class = class
+		}
+	}
+	if worst != nil {
+		worst.Unplaceable = unplaceable
+	}
+	return worst, age
+}
+
+func isWorse(a, b *judge.Report) bool {
+	return cmp.Or(len(a.Error)-len(b.Error), len(a.Violations)-len(b.Violations), len(a.Unmet)-len(b.Unmet),
+		cmp.Compare(a.Distance, b.Distance)) > 0
 }
 
 // Subject returns the strategy of a call that has been made, for the judge.

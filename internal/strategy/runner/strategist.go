@@ -58,7 +58,7 @@ type Strategist struct {
 	stats    map[sharding.TypeName]*typeStats
 	shadows  map[sharding.TypeName]*shadow
 	memos    map[sharding.TypeName]*memos // of the active strategies
-	goals    map[sharding.TypeName]*goalState
+	goals    map[sharding.TypeName]*goals
 	// capacityWarned has the digest of each type's strategy while the warning that it ignores capacity stands.
 	capacityWarned map[sharding.TypeName][32]byte
 }
@@ -119,7 +119,7 @@ func New(cfg Config) *Strategist {
 	s := &Strategist{cfg: cfg, patience: loadPatience, loaded: map[key]*loading{},
 		prepared: map[sharding.TypeName]*loading{}, stats: map[sharding.TypeName]*typeStats{},
 		shadows: map[sharding.TypeName]*shadow{}, capacityWarned: map[sharding.TypeName][32]byte{},
-		memos: map[sharding.TypeName]*memos{}, goals: map[sharding.TypeName]*goalState{}}
+		memos: map[sharding.TypeName]*memos{}, goals: map[sharding.TypeName]*goals{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }

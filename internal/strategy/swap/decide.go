@@ -33,7 +33,7 @@ func (s *Service) decide(ctx context.Context, p Proposal, check *ruleCheck) erro
 	}
 	if p.ShadowExpect != nil {
 		change = coordinator.SetShadow{Type: p.Type, Spec: p.Spec, Expect: &p.Expect, Shadow: p.ShadowExpect}
-		check = nil
+		check = &ruleCheck{typ: p.Type, shadows: true}
 	}
 	return s.spread(ctx, p.Spec, p.Module, change, check)
 }

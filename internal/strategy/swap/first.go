@@ -17,7 +17,7 @@ import (
 // the leader before it registers:
 //
 //   - If the type has a strategy, the file changes nothing, and the node registers as usual.
-//   - A Require for a new type with standbys ends the node.
+//   - A Require for a new type with standbys ends the node. So does a term for some numbers of a new named type.
 //   - A search waits for cluster version 14. Until then, the node is no host of the type.
 //   - With a Require, the node registers as no host, proposes the policy, and hosts the type once that is active. A
 //     worker type needs no such step: the leader proposes its strategy before any worker can join.
@@ -40,12 +40,17 @@ type first struct {
 	edited   bool // the files have changed since
 	search   bool
 	require  bool
-	due      time.Time // of the next look
+	byNumber *problem.Error // from SelectsByNumber
+	due      time.Time      // of the next look
 	refuseAt time.Time
 }
 
-func (f *first) conflictsWithStandbys() bool {
-	return f.require && f.region.Hosts && (f.region.MostStandbys() > 0 || f.region.MinReplicas > 1)
+// conflict returns why a new type cannot have the policy, or nil.
+func (f *first) conflict() *problem.Error {
+	if f.require && f.region.Hosts && (f.region.MostStandbys() > 0 || f.region.MinReplicas > 1) {
+		return RequireWithStandbys(f.region.Type)
+	}
+	return f.byNumber
 }
 
 // Offer returns how the session is to register a region at first. It follows Start.
@@ -55,11 +60,11 @@ func (s *Service) Offer(g protocol.RegionInfo) (offer session.TypeOffer) {
 			continue
 		}
 		f.first.region = g
-		if (g.Hosts || g.Workers != nil) && (!f.first.examined || f.first.search || f.first.require) {
+		why := f.first.conflict()
+		if (g.Hosts || g.Workers != nil) && (!f.first.examined || f.first.search || f.first.require || why != nil) {
 			f.first.offer = session.Undecided
 		}
-		if f.first.conflictsWithStandbys() {
-			why := RequireWithStandbys(g.Type)
+		if why != nil {
 			s.log.Warn(why.Detail+"; this node exits if the type is new", "hint", why.Hint)
 		}
 		offer = f.typeOffer()
@@ -87,6 +92,7 @@ func (s *Service) examine(ctx context.Context, f *filed) {
 		s.log.Warn("cannot read the terms of a policy", "type", f.entry.Name, "strategy", f.spec.Source, "error", err)
 	}
 	f.first.search, f.first.require = host.HasSearch(wasm), len(d.Require) > 0
+	f.first.byNumber = SelectsByNumber(f.typ(), f.entry.Worker.Named, d)
 	if lack := UndeclaredMetrics(f.entry, d); lack != nil {
 		s.noteUndeclared(f.typ(), f.spec, lack)
 		s.log.Error(lack.Detail+"; it goes by the number of shards instead", "event", "strategy_metric_undeclared",
@@ -117,7 +123,7 @@ func (w *files) decideOffer(ctx context.Context, f *filed) time.Duration {
 	if !f.first.examined {
 		return firstPoll
 	}
-	if f.first.conflictsWithStandbys() {
+	if f.first.conflict() != nil {
 		return w.refuseType(f)
 	}
 	offer := session.Offered
@@ -158,8 +164,8 @@ func (w *files) refile(ctx context.Context, f *filed) {
 	if err == nil {
 		w.s.examine(ctx, next)
 	}
-	if next.first.conflictsWithStandbys() {
-		err = RequireWithStandbys(f.typ())
+	if why := next.first.conflict(); why != nil {
+		err = why
 	}
 	if err != nil {
 		w.refuse(f, err, true)
@@ -203,7 +209,7 @@ func (w *files) setOffer(f *filed, offer session.Offer, why error) {
 
 // refuseType ends the node after refusalDelay, unless another one gives the type a strategy meanwhile.
 func (w *files) refuseType(f *filed) time.Duration {
-	why := RequireWithStandbys(f.typ())
+	why := f.first.conflict()
 	if f.first.refuseAt.IsZero() {
 		f.first.refuseAt = time.Now().Add(refusalDelay)
 		w.s.log.Error(fmt.Sprintf("cannot create type %s: %s", f.typ(), why.Detail), "hint", why.Hint)

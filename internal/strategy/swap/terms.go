@@ -39,6 +39,21 @@ func RequireWithStandbys(t sharding.TypeName) *problem.Error {
 	}
 }
 
+// SelectsByNumber refuses a policy for a named type, whose numbers mean nothing, if a term depends on them. It returns
+// nil otherwise.
+func SelectsByNumber(t sharding.TypeName, named bool, d runner.Declared) *problem.Error {
+	if !named || d.ByNumber == "" {
+		return nil
+	}
+	return &problem.Error{
+		Kind: problem.RefusedStrategy,
+		Detail: fmt.Sprintf("the policy's %s selects or groups shards by number, but %s has names, and a name may "+
+			"get any number", d.ByNumber, t),
+		Hint: fmt.Sprintf("let the term apply to all shards, and give names their own require: "+
+			"drover shard put %s NAME --require SELECTOR", t),
+	}
+}
+
 // UndeclaredMetrics refuses a policy that names a metric which its type lacks. It returns nil otherwise.
 func UndeclaredMetrics(entry config.Type, d runner.Declared) *problem.Error {
 	var missing, all []string
@@ -100,6 +115,9 @@ func (s *Service) checkMetrics(ctx context.Context, g *gate, next protocol.Strat
 	if isTimeout(err) && !g.force {
 		return nil, termsTimedOut(next)
 	}
+	if why := SelectsByNumber(g.typ, entry.Worker.Named, d); why != nil { // before a rehearsal blames something else
+		return nil, why
+	}
 	refusal := UndeclaredMetrics(entry, d) // the rehearsal reports a policy that fails
 	switch {
 	case refusal == nil:
@@ -155,6 +173,8 @@ type ruleCheck struct {
 	promotes bool
 	// restores is set for the strategy of a backup. Only standbys that the type has by now refuse it.
 	restores bool
+	// shadows is set for a shadow. It decides nothing, so only what no promotion could pass refuses it.
+	shadows bool
 
 	warnings []problem.Finding // the result
 }
@@ -167,6 +187,7 @@ type ruleInput struct {
 	active              protocol.StrategySpec
 	in                  *pluginapi.Snapshot
 	standbys, byDefault bool
+	maxNames            int // 0 unless the type is named
 }
 
 func ruleInputOf(m *coordinator.Machine, name sharding.TypeName) ruleInput {
@@ -174,7 +195,11 @@ func ruleInputOf(m *coordinator.Machine, name sharding.TypeName) ruleInput {
 	if t == nil {
 		return ruleInput{}
 	}
-	return ruleInput{t.StrategySpec(), m.StrategyInput(name), hasStandbys(t), leavesStandbys(m.State(), name)}
+	state := ruleInput{t.StrategySpec(), m.StrategyInput(name), hasStandbys(t), leavesStandbys(m.State(), name), 0}
+	if t.Named() {
+		state.maxNames = int(t.WorkerSettings().MaxNames)
+	}
+	return state
 }
 
 func hasStandbys(t *metadata.Type) bool { return t.HasReplicas() && t.StandbysWanted() > 0 }
@@ -220,11 +245,22 @@ func (s *Service) checkRules(ctx context.Context, c *ruleCheck, next protocol.St
 	})
 }
 
-// run refuses a change that takes shards out of their rules, or brings a Require to a type with standbys.
+// run refuses a change that takes shards out of their rules, or brings a Require to a type with standbys, or a term
+// for some numbers to a named type.
 func (c *ruleCheck) run(state ruleInput, next protocol.StrategySpec, read TermsReader) error {
 	active, in, standbys, byDefault := state.active, state.in, state.standbys, state.byDefault
+	if state.maxNames > 0 && !sameTerms(active, next) {
+		// With all numbers, since a term may select only those that the list has yet to reach.
+		d, err := read(next, runner.OneNode(string(c.typ), state.maxNames, pluginapi.Node{}))
+		if isTimeout(err) && !c.force {
+			return termsTimedOut(next)
+		}
+		if why := SelectsByNumber(c.typ, true, d); why != nil {
+			return why
+		}
+	}
 	mayHaveStandbys := (standbys || byDefault && !c.restores) && !c.returns
-	if in == nil || sameTerms(active, next) || c.force && !mayHaveStandbys {
+	if in == nil || c.shadows || sameTerms(active, next) || c.force && !mayHaveStandbys {
 		return nil
 	}
 	before, unread := read(active, in)

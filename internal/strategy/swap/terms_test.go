@@ -155,6 +155,31 @@ func TestRequireIsRefusedWithStandbys(t *testing.T) {
 	}
 }
 
+func TestTermsForSomeNumbersAreRefusedForANamedType(t *testing.T) {
+	t.Parallel()
+	state := ruleInput{in: runner.OneNode("ledger", 16, pluginapi.Node{}), maxNames: 1000}
+	read := func(_ protocol.StrategySpec, in *pluginapi.Snapshot) (d runner.Declared, _ error) {
+		if len(in.Owners) > 500 { // the list has yet to grow so far
+			d.ByNumber = "Prefer 1"
+		}
+		return d, nil
+	}
+	for _, c := range []ruleCheck{{}, {force: true}, {shadows: true}} {
+		err := c.run(state, protocol.StrategySpec{Digest: digest.Digest{1}}, read)
+		require.Equal(t, problem.RefusedStrategy, kindOf(err))
+		assert.Contains(t, hintOf(err), "--require")
+	}
+
+	cfg := fileOf(t, policy(t, balance("#shards")))
+	cfg.Types[0].Worker.Named = true
+	a := newTown(t).add("a", cfg)
+	assert.Nil(t, a.files.types[0].first.conflict())
+	assert.ErrorContains(t, a.swapTo(policy(t, rule(1, 1)), true), "Require 1 selects")
+	cfg = fileOf(t, policy(t, rule(1, 1)))
+	cfg.Types[0].Worker.Named = true
+	assert.NotNil(t, newTown(t).add("a", cfg).files.types[0].first.conflict())
+}
+
 func TestRestoreOfARequireIsRefusedOnceThereAreStandbys(t *testing.T) {
 	t.Parallel()
 	for hosts := 1; hosts <= 2; hosts++ {
