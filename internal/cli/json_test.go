@@ -246,6 +246,12 @@ func TestJSONIsDocumented(t *testing.T) {
 		"entity import":        {at("counter", file("states.jsonl", `{"id":"busy","state":1}`))},
 		"shard entities":       {at("counter", "1")},
 		"shard explain":        {at("counter", "1")},
+		"shard list":           {at("counter")},
+		"shard put":            {at("counter", "gate-3")},
+		"shard delete":         {at("counter", "gate-3")},
+		"shard pause":          {at("counter", "gate-3")},
+		"shard resume":         {at("counter", "gate-3")},
+		"shard sync":           {at("counter", file("names.jsonl", `{"name":"gate-3"}`))},
 		"shard move":           {at("counter", "1", "b")},
 		"shard pin":            {at("counter", "1", "b")},
 		"shard recover":        {at("counter", "2", "--accept-data-loss")},
@@ -348,6 +354,6 @@ func TestJSONIsDocumented(t *testing.T) {
 		}
 	}
 	walk(newRootCommand())
-	assert.Equal(t, []string{"config example", "dev", "run", "tls copy", "worker run", "worker supervise"}, without,
-		"docs/reference/cli.md lists those without --json, unless they are hidden")
+	want := []string{"config example", "dev", "run", "tls copy", "worker route", "worker run", "worker supervise"}
+	assert.Equal(t, want, without, "docs/reference/cli.md lists those without --json, unless they are hidden")
 }

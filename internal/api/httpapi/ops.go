@@ -28,6 +28,9 @@ func Handle[Request, Reply any](
 			return err
 		}
 		c.noteDetail(&request)
+		if err := s.confineNames(c, &request); err != nil {
+			return err
+		}
 		ctx := c.r.Context()
 		if op.Timeout > 0 {
 			var cancel context.CancelFunc
@@ -120,6 +123,11 @@ func (s *Server) checkType(op *spec.Route, c *call) error {
 	t := c.query.Get("type")
 	if strings.Contains(op.Pattern, "{type}") {
 		t = c.params[0]
+	}
+	if s.CheckActivated != nil && t != "" {
+		if err := s.CheckActivated(sharding.TypeName(t)); err != nil {
+			return err
+		}
 	}
 	if s.CheckEntityType == nil || t == "" || !ofEntities.MatchString(op.Pattern) {
 		return nil
