@@ -253,7 +253,7 @@ func (f *simulateFlags) recorded(cmd *cobra.Command) (*comparedLoad, error) {
 		plays: []*scenario.Scenario{{Name: typ, Cluster: cluster,
 			Steps: []scenario.Step{{Op: scenario.Play, Play: options}}}},
 		source: fmt.Sprintf("%s of type %s from %s, recorded over %s until %s",
-			command.Counted(len(calls), "rebalance call"), typ, f.records.path,
+			command.Counted(options.Rounds, "rebalance call"), typ, f.records.path,
 			newest.Started.Sub(calls[0].Started).Round(time.Second), newest.Started.UTC().Format(time.RFC3339)),
 		withoutLoad: hintRecords, typ: typ, active: newest.Digest, activeName: newest.Strategy,
 	}, nil

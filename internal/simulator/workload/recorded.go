@@ -20,6 +20,7 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 	if len(inputs) == 0 {
 		return nil, lab.Options{}, errors.New("there is no input")
 	}
+	inputs = largestClass(inputs)
 	o := lab.Options{Rounds: len(inputs)}
 	var start pluginapi.Snapshot
 	var previous *pluginapi.Snapshot
@@ -35,7 +36,7 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 		if previous == nil {
 			start = *s
 		} else {
-			for _, e := range slices.Concat(nodeEvents(previous, s), pinEvents(previous, s)) {
+			for _, e := range slices.Concat(nodeEvents(previous, s), nameEvents(previous, s), pinEvents(previous, s)) {
 				e.Round = i + 1
 				o.Events = append(o.Events, e)
 			}
@@ -56,7 +57,7 @@ func Recorded(inputs [][]byte) (*lab.Cluster, lab.Options, error) {
 	}
 	o.Workload, o.Background = r.load, r.background
 	start.Memo = nil // each strategy starts as after a swap
-	start.Waiting, start.Nodes = nil, slices.Clone(start.Nodes)
+	start.Waiting, start.Nodes = vacant(&start), slices.Clone(start.Nodes)
 	for i := range start.Nodes {
 		// What depends on the recorded placement would mislead a strategy that places otherwise.
 		start.Nodes[i].Load, start.Nodes[i].Metrics = pluginapi.NodeLoad{Shards: start.Nodes[i].Load.Shards}, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/host/harness/lab"
+	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/strategies/balanced"
 	"github.com/droverhq/drover/strategies/leastshard"
@@ -74,4 +75,28 @@ func TestSimulationFollowsItsRecords(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Shards 0 to 3 are a class on node a. Of the others, 10 and 11 get their names later.
+func TestRecordsOfANamedTypePlayItsLargestClass(t *testing.T) {
+	var inputs [][]byte
+	for round := range uint32(8) {
+		all, err := lab.NewCluster(2, 16).AllOn("a").Own("", 10, 11, 12, 13, 14, 15).Snapshot()
+		require.NoError(t, err)
+		own := func(i uint32) bool { return i >= 4 && i < 10+round/4*2 }
+		if round%2 == 0 {
+			all.Candidates, own = all.Candidates[:1], func(i uint32) bool { return i < 4 }
+		}
+		inputs = append(inputs, pluginapi.AppendInput(nil, pluginapi.OpRebalance, decision.ClassView(all, own), nil))
+	}
+	cluster, o, err := Recorded(inputs)
+	require.NoError(t, err)
+	require.Equal(t, 4, o.Rounds)
+	o.Background = nil // these records show no allocation
+	run, err := lab.Simulate(t.Context(), lab.Native("test", leastshard.Strategy{}), cluster, o)
+	require.NoError(t, err)
+	end, err := run.End.Snapshot()
+	require.NoError(t, err)
+	require.Equal(t, []int{6, 6}, end.Placement().Counts)
+	require.Equal(t, []uint32{12, 13, 14, 15}, end.Waiting)
 }

@@ -132,7 +132,7 @@ func TestATrapExcludesOnlyItsNode(t *testing.T) {
 	assert.Empty(t, terms.Broken(5, 1), "a Limit is not evaluated")
 	declared, err := DeclaredBy(t.Context(), strategy, in)
 	require.NoError(t, err)
-	assert.Equal(t, Declared{Require: terms.Require, Metrics: []string{"mem"}}, declared)
+	assert.Equal(t, Declared{Require: terms.Require, Metrics: []string{"mem"}, ByNumber: "Require 1"}, declared)
 	failure := s.failureFor(l, strategy, in, strategy.Rebalance(t.Context(), in).Err)
 	assert.Regexp(t, "^for node 001: .*boom", failure.Detail)
 
