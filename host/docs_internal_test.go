@@ -36,12 +36,13 @@ threads, real clock or state between calls. [When a strategy fails](failures.md)
 
 | Resource | Limit | When exceeded |
 | --- | --- | --- |
-| ´fuel´ | By default %d M units, plus %d per shard, %d per node, and %d per node for each shard to allocate; `+
+| ´fuel´ | By default %d M units, plus %d per shard, %d per node, %d per node for each shard to allocate, and %d per pin beyond the first %d; `+
 		`at most %d M. An explicit value does not grow | Verdict ´fuel´ |
 | ´budget´ | %d ms by default, including %d ns per output byte | Verdict ´budget´ |
 | ´memory´ | %d MiB by default, at most %d MiB | ´memory.grow´ returns -1 |
 | Call depth | About %d, less for large functions | Verdict ´depth´ |
-`, DefaultFuel/1_000_000, fuelPerShard, fuelPerNode, fuelPerPair, maxDefaultFuel/1_000_000,
+`, DefaultFuel/1_000_000, fuelPerShard, fuelPerNode, fuelPerPair, fuelPerPin, freePins,
+		maxDefaultFuel/1_000_000,
 		DefaultBudget.Milliseconds(), readByte.Nanoseconds(),
 		DefaultMemoryPages/16, MaxMemoryPages/16, DefaultDepth)
 	write("| Output | %d KiB, plus %d bytes per shard of the type and per shard to allocate; at most %d MiB. "+

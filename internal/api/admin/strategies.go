@@ -174,6 +174,7 @@ func movesView(moves []swap.Move) []spec.MoveView {
 	for _, m := range moves {
 		out = append(out, spec.MoveView{
 			Shard:  sharding.ShardID(m.Shard),
+			Name:   m.Name,
 			From:   sharding.NodeID(m.From),
 			To:     sharding.NodeID(m.To),
 			Reason: strings.ToValidUTF8(string(m.Reason), "\ufffd"),

@@ -58,6 +58,10 @@ func TestRehearsalOfNamesPassesSoundStrategies(t *testing.T) {
 	found, err := Rehearse(t.Context(), state, "poller", mine, withPolicy{newTrial(t), t, p})
 	require.NoError(t, err)
 	assert.Empty(t, found)
+	p.Limit[0].Most = policy.Each(4000)
+	found, err = Rehearse(t.Context(), withFleet(t, 90, 50, 1000, true), "poller", mine, withPolicy{newTrial(t), t, p})
+	require.NoError(t, err)
+	assert.Empty(t, found)
 }
 
 func TestRehearsalJudgesEachClass(t *testing.T) {

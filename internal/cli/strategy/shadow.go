@@ -371,6 +371,7 @@ func differenceText(b *strings.Builder, d *spec.DifferenceView) {
 
 func ownerDifferenceText(b *strings.Builder, d *spec.DifferenceView, unmoved, nowhere string) {
 	type row struct {
+		name string
 		from sharding.NodeID
 		to   [2]string
 	}
@@ -380,7 +381,7 @@ func ownerDifferenceText(b *strings.Builder, d *spec.DifferenceView, unmoved, no
 		for _, m := range moves {
 			r := rows[m.Shard]
 			if r == nil {
-				r = &row{from: m.From, to: [2]string{unmoved, unmoved}}
+				r = &row{name: m.Name, from: m.From, to: [2]string{unmoved, unmoved}}
 				rows[m.Shard] = r
 				order = append(order, m.Shard)
 			}
@@ -392,7 +393,7 @@ func ownerDifferenceText(b *strings.Builder, d *spec.DifferenceView, unmoved, no
 		write("SHARD", "FROM", "ACTIVE", "SHADOW")
 		for _, s := range order[:min(len(order), mostRows)] {
 			r := rows[s]
-			write(fmt.Sprint(s), command.OrDash(string(r.from)), r.to[0], r.to[1])
+			write(cmp.Or(client.Printable(r.name), fmt.Sprint(s)), command.OrDash(string(r.from)), r.to[0], r.to[1])
 		}
 	})
 	if more := len(order) - mostRows; more > 0 {

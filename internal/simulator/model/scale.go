@@ -19,8 +19,8 @@ import (
 // hot shard stays hot. One further shard on each host stands for the load of all other types.
 //
 // Workers become nodes without state in the copy. A strategy sees no difference, and the limits of a worker type, which
-// would only delay it, are gone. Of a named type, the copy has one class: its workers, its names, and the names of other
-// classes on those workers, which stay pinned.
+// would only delay it, are gone. Of a named type, the copy has one class: its workers, its names, and the names of
+// other classes on those workers, which stay pinned.
 
 // The size of a copy.
 const (

@@ -106,7 +106,7 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 // the candidates, from which prefer or health may have removed a node that the leader uses all the same.
 func unplaceable(d Declared, in *pluginapi.Snapshot) (shards int) {
 	offered := map[uint64]bool{}          // by the rules of a shard
-	for shard, owner := range in.Owners { // it only bounds the goal's own count, so waiting shards do no harm
+	for shard, owner := range in.Owners {
 		rules := d.rulesOf(uint32(shard))
 		if _, known := offered[rules]; !known {
 			offered[rules] = slices.ContainsFunc(in.Candidates, func(n int) bool { return d.permits(rules, n) })
@@ -115,6 +115,11 @@ func unplaceable(d Declared, in *pluginapi.Snapshot) (shards int) {
 			d.permits(rules, int(owner))
 		if !offered[rules] && !placed {
 			shards++
+		}
+	}
+	for _, shard := range in.Waiting {
+		if in.Owners[shard] == pluginapi.NoOwner && !offered[d.rulesOf(shard)] {
+			shards--
 		}
 	}
 	return shards

@@ -123,6 +123,7 @@ type Move struct {
 	From   string `cbor:"1,keyasint,omitempty"`
 	To     string `cbor:"2,keyasint,omitempty"`
 	Reason []byte `cbor:"3,keyasint,omitempty"` // a module may have written it: any bytes
+	Name   string `cbor:"4,keyasint,omitempty"` // that has the number now, in a named type
 }
 
 // All gives the strategies of all types, as the leader has them.
@@ -278,6 +279,7 @@ func (s *Service) shadowOf(t sharding.TypeName, term uint64, v *metadata.Strateg
 	}
 	if d := c.Last; d != nil {
 		out.Last = &Comparison{Op: d.Op, At: d.At.UnixNano(), Moves: wireMoves(d.Moves), Count: d.Count}
+		s.raft.View(func(m *coordinator.Machine) { addNames(m.State().Type(t), out.Last.Moves) })
 		if len(d.Standbys[0])+len(d.Standbys[1]) > 0 {
 			out.Last.Standbys = new(wireMoves(d.Standbys))
 		}
@@ -285,10 +287,20 @@ func (s *Service) shadowOf(t sharding.TypeName, term uint64, v *metadata.Strateg
 	return out
 }
 
+func addNames(t *metadata.Type, both [2][]Move) {
+	for _, moves := range both {
+		for k := 0; t != nil && k < len(moves); k++ {
+			if item := t.Item(moves[k].Shard); item != nil {
+				moves[k].Name = item.Name
+			}
+		}
+	}
+}
+
 func wireMoves(both [2][]runner.Move) (out [2][]Move) {
 	for i, moves := range both {
 		for _, m := range moves {
-			out[i] = append(out[i], Move{m.Shard, m.From, m.To, []byte(m.Reason)})
+			out[i] = append(out[i], Move{m.Shard, m.From, m.To, []byte(m.Reason), ""})
 		}
 	}
 	return out
