@@ -55,6 +55,12 @@ the database, not to a cluster. Without --confirm it changes nothing.`,
 		if err != nil && misfit == nil {
 			return command.WithHint(err, postgres.Hint(err))
 		}
+		for _, t := range c.Types {
+			if t.Worker.Named {
+				fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: the names of %s are not in the database: sync them "+
+					"again, or restore them from a backup with --type %[1]s\n", t.Name)
+			}
+		}
 		if !*asJSON {
 			if err := writeAdoptedTypes(cmd.OutOrStdout(), types); err != nil {
 				return err

@@ -29,7 +29,7 @@ func newBackupCommand() *cobra.Command {
 		Use:   "backup DIR|FILE|URL|-",
 		Short: "Back up the state of all entities to a file",
 		Long: `Back up the state of all entities to a file while the cluster keeps running. All shards are
-captured at the same point in time, for which writes pause briefly.
+captured at the same point in time, for which writes pause briefly. The lists of named types are included.
 
 If you give a directory or s3://BUCKET/PREFIX, the file is named after the current time and the
 cluster. It appears under its final name only when it is complete, and never overwrites another file.
@@ -238,6 +238,28 @@ type backupReport struct {
 	Strategies map[sharding.TypeName]string `json:"strategies,omitempty"`
 	// Purged counts the entities that the backup's location records as purged since.
 	Purged int `json:"purged,omitempty"`
+	// Named are the named types, which are not among Types.
+	Named []backupList `json:"named,omitempty"`
+}
+
+type backupList struct {
+	Name   sharding.TypeName `json:"name"`
+	Names  int               `json:"names"`
+	Paused int               `json:"paused"`
+	Pinned int               `json:"pinned"`
+}
+
+func summarizeList(l backup.List) backupList {
+	counts := backupList{Name: l.Type, Names: l.Count}
+	for _, n := range l.Names {
+		if n.Paused {
+			counts.Paused++
+		}
+		if n.Pin != "" {
+			counts.Pinned++
+		}
+	}
+	return counts
 }
 
 type backupType struct {
@@ -258,6 +280,9 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 	r.Omitted = append([]sharding.TypeName{}, s.Omitted...)
 	for _, t := range s.Types {
 		r.Types = append(r.Types, backupType(t))
+	}
+	for _, l := range s.Lists {
+		r.Named = append(r.Named, summarizeList(l))
 	}
 	r.StateVersions = s.StateVersions
 	r.Separate, r.Settings = s.Separate, map[string]string{}
@@ -301,6 +326,13 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 				about += fmt.Sprintf(", needs code of state version %d or later", newest)
 			}
 			row("  type", about)
+		}
+		for _, l := range r.Named {
+			row("  type", fmt.Sprintf("%s, %s: %d paused, %d pinned", l.Name, command.Counted(l.Names, "name"),
+				l.Paused, l.Pinned))
+		}
+		if s.Salvaged {
+			row("  salvaged", "it lacks the lists of named types: sync those, or restore them from a backup with --type")
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.Settings)) {
 			row("  setting", fmt.Sprintf("%s = %q", name, r.Settings[name]))

@@ -30,7 +30,7 @@ func newRestoreCommand() *cobra.Command {
 backup there is used, unless the backups come from several clusters, or from copies of one.
 
 The cluster must have every restored type, each with the same entity kind. The number of shards,
-the number of nodes and the persistence setting can differ.
+the number of nodes and the persistence setting can differ. A named type must have no names yet.
 
 The backup's placement rules, settings and swapped strategies are applied first, unless this cluster
 has its own. Later purges are applied too, if they are recorded in the backup's location or in the
@@ -77,7 +77,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 			return withLocationHint(fmt.Errorf("%s: %w", f.Path, err),
 				"nothing was restored: use another copy or backup")
 		}
-		if f.Ambiguous && sum.Rows == 0 {
+		if f.Ambiguous && sum.Rows == 0 && !sum.HasNames() {
 			return emptyNewest(f.Path)
 		}
 		if f.Ambiguous {
@@ -195,12 +195,19 @@ func tellRestored(
 	if c.hold || needsHold {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover:", spec.HeldWarning)
 	}
-	verdict, all := "is restored", len(sum.Types)
+	verdict, all := "is restored", len(sum.Types)+len(sum.Lists)
+	sum.Lists = slices.DeleteFunc(slices.Clone(sum.Lists), func(l backup.List) bool {
+		return !(backup.Scope{Only: names}).Has(l.Type)
+	})
+	if c.hold && sum.HasNames() {
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning: a hold stops no worker: any that calls this cluster runs "+
+			"the restored names")
+	}
 	sum.Types = slices.DeleteFunc(slices.Clone(sum.Types), func(t backup.Type) bool {
 		return len(only) > 0 && !slices.Contains(only, string(t.Name))
 	})
-	if len(sum.Types) < all {
-		verdict = fmt.Sprintf("is restored for %d of its %d types; the whole backup has", len(sum.Types), all)
+	if restored := len(sum.Types) + len(sum.Lists); restored < all {
+		verdict = fmt.Sprintf("is restored for %d of its %d types; the whole backup has", restored, all)
 	}
 	for _, t := range sum.Omitted {
 		fmt.Fprintf(cmd.ErrOrStderr(), "drover: warning: type %s is not restored, because the backup omits it: "+

@@ -240,6 +240,8 @@ type (
 		Shard sharding.ShardID
 		Node  sharding.NodeID
 		Name  string // of a named shard, instead of Shard
+		// Restored marks a pin from a backup, whose worker may not have joined yet.
+		Restored bool
 	}
 	// RecoverShard gives up for lost the store that a shard waits for, with all that it has. Its shards go on from
 	// the best copy there is, or begin anew.

@@ -170,7 +170,7 @@ func (m *Machine) pin(q PinShard) (*protocol.Entry, Result) {
 	if t == nil {
 		return nil, r
 	}
-	if q.Node != "" { // a pin to a name that is mistyped would hold the shard for nobody
+	if q.Node != "" && !q.Restored { // a pin to a name that is mistyped would hold the shard for nobody
 		n, r := findOwner(t, q.Node)
 		if n == 0 {
 			return nil, r

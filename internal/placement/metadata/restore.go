@@ -44,7 +44,7 @@ func (s *State) applyRestore(r *protocol.Restore, now int64) Result {
 	}
 	if r.Stage == protocol.RestoreOpening { // it is loaded, and about to be served
 		for _, t := range s.types {
-			if t.persistence != "" && r.Covers(t.name) {
+			if (t.persistence != "" || t.Named()) && r.Covers(t.name) { // by its time, a new leader pauses workers
 				t.noteLoss(r.After, now)
 				t.resyncFeeds(now)
 			}

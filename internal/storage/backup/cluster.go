@@ -25,6 +25,10 @@ type Cluster interface {
 	Advance(ctx context.Context, to protocol.Restore) error
 	// Apply returns once the settings of a backup are in force, and no forbidden node has a replica of their types.
 	Apply(ctx context.Context, settings []Setting) error
+	// Names returns the lists of all named types, as of one point in the log.
+	Names(ctx context.Context) (map[sharding.TypeName][]Name, error)
+	// PutNames returns once the log has the names of a page, and their pins.
+	PutNames(ctx context.Context, p NamesPage) error
 	// Home gives the record of a shard. It has a shard placed that has no home.
 	Home(p journal.Place) protocol.ShardRecord
 	// Ask brings a request to the Owner of a node.
@@ -55,6 +59,8 @@ type Survey struct {
 	Settings []Setting            `cbor:"9,keyasint,omitempty"`
 	// Strategies have no modules.
 	Strategies []Strategy `cbor:"16,keyasint,omitempty"`
+	// Lists have no names.
+	Lists []List `cbor:"17,keyasint,omitempty"`
 
 	separate []sharding.TypeName // for Head.Separate
 	// now is the time of the Clock when the survey was made, in ms since 1970.
@@ -66,6 +72,7 @@ func SurveyOf(s *metadata.State, known []sharding.NodeID) Survey {
 	v := Survey{Blank: map[sharding.TypeName][]byte{}, Restore: s.Restoring(), Version: s.Version()}
 	v.Hosts = map[sharding.TypeName][]sharding.Member{}
 	v.Cluster, _ = s.ClusterID()
+	v.Lists = listsOf(s)
 	members := s.Members()
 	for _, m := range members {
 		for _, name := range m.Hosts {

@@ -29,11 +29,15 @@ import (
 //
 // Format 3 is format 2 with a type that has a key separator. An older release would ignore that, and restore the rows
 // into shards in which nobody looks for them.
+//
+// Format 4 is format 2 or 3 with named types, whose lists an older release would leave out. Frames with the names of
+// each List follow the head, in its order.
 const (
 	magic            = "drover backup\n"
 	formatPlain      = 1 // every release reads it
 	formatCompressed = 2
 	formatKeyed      = 3
+	formatNamed      = 4
 
 	// A page ends before it passes one of these, unless it has a single row.
 	pageBytes = 1 << 20
@@ -53,6 +57,7 @@ type frame struct {
 	End  bool  `cbor:"2,keyasint,omitempty"`
 	// Failed stands in the place of the end, and says why the backup was given up.
 	Failed string `cbor:"3,keyasint,omitempty"`
+	Names  []Name `cbor:"4,keyasint,omitempty"`
 }
 
 // Head says what a backup has.
@@ -81,6 +86,8 @@ type Head struct {
 	Strategies []Strategy `cbor:"16,keyasint,omitempty"`
 	// Salvaged is set if the backup was made from the disks of stopped nodes, by a release after v0.9.0.
 	Salvaged bool `cbor:"17,keyasint,omitempty"`
+	// Lists are those of the named types, which are not among Types.
+	Lists []List `cbor:"18,keyasint,omitempty"`
 }
 
 // minVersion returns the cluster version that a restore needs, so that no rollback meets rows that it cannot read.
@@ -90,6 +97,17 @@ func (h *Head) minVersion() uint8 {
 		return h.Version
 	case h.Lineage != nil:
 		return protocol.VersionOfRecovery
+	}
+	return 0
+}
+
+// neededFormat returns the format that the contents demand, or 0 if the first two will do.
+func (h *Head) neededFormat() byte {
+	switch {
+	case len(h.Lists) > 0:
+		return formatNamed
+	case h.hasKeys():
+		return formatKeyed
 	}
 	return 0
 }
@@ -186,14 +204,15 @@ type Writer struct {
 func NewWriter(to io.Writer, h Head) (*Writer, error) { return newWriter(to, h, formatCompressed) }
 
 func newWriter(to io.Writer, h Head, format byte) (*Writer, error) {
-	if h.hasKeys() {
-		format = formatKeyed
-	}
+	format = max(format, h.neededFormat())
 	if _, err := to.Write(append([]byte(magic), format)); err != nil {
 		return nil, err
 	}
 	w := &Writer{to: to, format: format}
-	return w, w.write(frame{Head: &h})
+	if err := w.write(frame{Head: &h}); err != nil {
+		return w, err
+	}
+	return w, w.writeLists(h.Lists)
 }
 
 // Add writes a page.

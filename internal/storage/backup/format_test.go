@@ -111,7 +111,7 @@ func TestWhatIsNoWholeBackup(t *testing.T) {
 		file []byte
 	}{
 		{"is not a backup", []byte("name = 1")},
-		{"has format 4", []byte(magic + "\x04")},
+		{"has format 5", []byte(magic + "\x05")},
 		{"size exceeds", with(Row{Value: make([]byte, maxFrame)})},
 		{"has trailing data", slices.Concat(whole, whole)},
 		{"checksum", slices.Concat(whole[:first], whole[second:])},

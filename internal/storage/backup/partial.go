@@ -24,7 +24,7 @@ func (r *restore) choose(ctx context.Context, v Survey, only []sharding.TypeName
 					Hint:   "restore it from an earlier backup; drover cluster backups LOCATION lists them",
 				}
 			}
-			if !hasType(chosen, name) {
+			if !hasType(chosen, name) && findList(r.file.Lists, name) < 0 {
 				return nil, &problem.Error{
 					Kind:   problem.BadRequest,
 					Detail: fmt.Sprintf("the backup has no type %q", name),
@@ -47,10 +47,13 @@ func hasType(types []Type, name sharding.TypeName) bool {
 }
 
 // joinNames returns the value of protocol.Restore.Types.
-func joinNames(types []Type) string {
+func joinNames(types []Type, lists ...List) string {
 	names := make([]string, len(types))
 	for i, t := range types {
 		names[i] = string(t.Name)
+	}
+	for _, l := range lists {
+		names = append(names, string(l.Type))
 	}
 	slices.Sort(names)
 	return strings.Join(names, ",")

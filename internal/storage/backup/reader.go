@@ -61,9 +61,9 @@ func NewReader(from io.Reader) (*Reader, error) {
 	case err != nil:
 		return nil, err
 	}
-	if r.format = begin[len(magic)]; r.format < formatPlain || r.format > formatKeyed {
+	if r.format = begin[len(magic)]; r.format < formatPlain || r.format > formatNamed {
 		return nil, fmt.Errorf("the backup has format %d, and this release reads up to format %d: use the release "+
-			"that made it", r.format, formatKeyed)
+			"that made it", r.format, formatNamed)
 	}
 	f, err := r.frame()
 	if err != nil {
@@ -72,7 +72,8 @@ func NewReader(from io.Reader) (*Reader, error) {
 	if f.Head == nil || f.Head.ID.IsZero() {
 		return nil, r.damaged("it has no head")
 	}
-	if r.Head = *f.Head; r.hasKeys() != (r.format == formatKeyed) { // no checksum covers the format
+	r.Head = *f.Head
+	if max(r.neededFormat(), min(r.format, formatCompressed)) != r.format { // no checksum covers the format
 		return nil, r.damaged("its format does not fit its head")
 	}
 	for _, t := range r.Types {
@@ -87,6 +88,9 @@ func NewReader(from io.Reader) (*Reader, error) {
 			r.StateVersions[t.Name] = keeper.VersionCounts{}
 		}
 		r.Shards += uint64(t.Shards)
+	}
+	if err := r.readLists(); err != nil {
+		return nil, err
 	}
 	return r, nil
 }

@@ -49,6 +49,9 @@ func (r *restore) run(ctx context.Context) error {
 		} else if hasState(err) {
 			err = cmp.Or(r.abandon(ctx, at), err)
 		}
+		if err == nil {
+			err = r.fillLists(ctx)
+		}
 		if rpc.HasKind(err, problem.Conflict) {
 			err = cmp.Or(r.checkOvertaken(ctx, at), err)
 		}
@@ -66,6 +69,7 @@ type restore struct {
 	file    *Reader
 	only    []sharding.TypeName // as the operator has named them
 	types   []Type              // those to restore, as the cluster has them
+	lists   []List              // those to restore, as the backup has them
 	id      protocol.Restore    // zero until it has begun
 	held    bool                // see NeedsHold
 	// applyStrategies may be nil.
@@ -81,9 +85,13 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	if r.types, err = r.choose(ctx, v, only); err != nil {
 		return at, err
 	}
+	r.lists, err = r.chooseLists(v, only)
+	if err != nil {
+		return at, err
+	}
 	at = protocol.Restore{Backup: r.file.ID, Stage: protocol.RestoreFilling}
 	at.Partial = len(only) > 0 || len(r.types) < len(v.Types)+len(v.Removed)
-	at.Types, v.Types = joinNames(r.types), r.types
+	at.Types, v.Types = joinNames(r.types, r.lists...), r.types
 	was := v.Restore
 	switch sameFile := was.Backup == at.Backup; {
 	case was.UnderWay() && (was.Same(at) || sameFile && was.Types == "" && len(r.types) == len(r.file.Types)):
@@ -94,10 +102,16 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	case sameFile && slices.ContainsFunc(r.types, func(t Type) bool { return was.Covers(t.Name) }):
 		return at, r.refuseRepeat(ctx, was)
 	}
+	if was.Same(at) { // it has only lists, and the log would take its stages for repeats
+		return at, r.refuseRepeat(ctx, was)
+	}
 	if v.Version < r.file.minVersion() {
 		return at, conflict(
 			"upgrade all nodes and run drover cluster upgrade --activate, or restore into a new cluster",
 			"the backup needs cluster version %d, and version %d is active", r.file.minVersion(), v.Version)
+	}
+	if err := r.checkListsEmpty(v); err != nil {
+		return at, err
 	}
 	if err := r.askEmpty(ctx, v, doCheck); err != nil {
 		return at, err

@@ -35,6 +35,7 @@ func (c scoped) Survey(ctx context.Context) (Survey, error) {
 	}
 	outside := func(t sharding.TypeName) bool { return !c.scope.Has(t) }
 	v.Types = slices.DeleteFunc(v.Types, func(t Type) bool { return outside(t.Name) })
+	v.Lists = slices.DeleteFunc(v.Lists, func(l List) bool { return outside(l.Type) })
 	v.Settings = slices.DeleteFunc(v.Settings, func(s Setting) bool { return outside(s.Type) })
 	v.Strategies = slices.DeleteFunc(v.Strategies, func(s Strategy) bool { return outside(s.Type) })
 	v.Unverified, v.Removed = slices.DeleteFunc(v.Unverified, outside), slices.DeleteFunc(v.Removed, outside)
@@ -43,7 +44,7 @@ func (c scoped) Survey(ctx context.Context) (Survey, error) {
 	case len(v.Types) == 0 && len(c.scope.Only) > 0:
 		return v, conflict(`only a type with persistence = "embedded" or "postgres" can be exported`,
 			"type %s keeps no state in a store", c.scope.Only[0])
-	case len(v.Types) == 0 && len(c.scope.Except) > 0:
+	case len(v.Types)+len(v.Lists) == 0 && len(c.scope.Except) > 0:
 		return v, conflict("", "every stored type has its own backup.to: remove that of [backup]")
 	}
 	return v, nil

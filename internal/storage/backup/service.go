@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -27,6 +28,8 @@ const (
 	callKinds       = "backup.kinds/1"   // nothing → backup.Kinds; to a host
 	callNumber      = "backup.number/1"  // nothing → protocol.BackupLineage; to the leader
 	callSettings    = "backup.apply/1"   // []backup.Setting → backup.applied; to the leader
+	callNames       = "backup.names/1"   // backup.listPart → backup.listPart; to the leader
+	callPutNames    = "backup.put/1"     // backup.NamesPage → nothing; to the leader
 )
 
 // onlyRestore asks for a Survey with nothing but its Restore.
@@ -72,7 +75,8 @@ type Service struct {
 	calls *rpc.Client
 	log   *slog.Logger
 
-	numbering numbering
+	numbering    numbering
+	encodedLists atomic.Pointer[listPart] // while a backup reads them in parts
 }
 
 // NewService returns a Service and registers its RPC handlers. known lists the nodes in the gossip list.
@@ -91,6 +95,8 @@ func NewService(
 	mux.Handle(callRestore, rpc.Decoded(s.serveRestore))
 	mux.Handle(callBackupShard, rpc.Decoded(s.serveShard))
 	mux.Handle(callSettings, rpc.Decoded(s.serveSettings))
+	mux.Handle(callNames, rpc.Decoded(s.serveNames))
+	mux.Handle(callPutNames, rpc.Decoded(s.servePutNames))
 	mux.Handle(callKinds, s.serveKinds)
 	return s
 }

@@ -104,10 +104,11 @@ func settingsOf(state *metadata.State, filedTTL time.Duration) []Setting {
 	return slices.Concat(required, rules, inherited, others)
 }
 
-// workerShards returns the number of shards that a worker type has or is about to get, and "" for any other type.
+// workerShards returns the number of shards that a worker type has or is about to get. It is "" for a named type,
+// and for one of entities.
 func workerShards(state *metadata.State, name sharding.TypeName) string {
 	t := state.Type(name)
-	if t == nil || !t.HasWorkers() {
+	if t == nil || !t.HasWorkers() || t.Named() {
 		return ""
 	}
 	return strconv.Itoa(int(cmp.Or(t.Resizing(), t.NumShards())))

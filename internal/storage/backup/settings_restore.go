@@ -122,7 +122,7 @@ func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordi
 	case present == s.Value:
 		return nil, nil
 	case s.Key == KeyShards && present == "":
-		return nil, conflict("", "the type has entities in this cluster")
+		return nil, conflict("", "the type has entities or names in this cluster")
 	case present != "" && !slices.Contains(s.Replaces, present) && !s.raisesDefault(state):
 		return nil, errOwnValue
 	case s.isProjection():

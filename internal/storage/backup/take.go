@@ -24,11 +24,12 @@ type Options struct {
 
 	withModules func(context.Context, []Strategy) []Strategy // if it is nil, the backup has no strategies
 	strategies  []Strategy                                   // what that has returned
+	lists       []List
 }
 
 // begin writes the head of a backup.
 func (o Options) begin(to io.Writer, h Head) (*Writer, error) {
-	h.Lineage, h.Strategies = o.lineage, o.strategies
+	h.Lineage, h.Strategies, h.Lists = o.lineage, o.strategies, o.lists
 	if o.observer != nil {
 		o.observer.ObserveBackup(h.ID)
 	}
@@ -43,8 +44,8 @@ func (o Options) begin(to io.Writer, h Head) (*Writer, error) {
 	return newWriter(to, h, formatPlain)
 }
 
-// Take writes a backup of all types that keep state in a store. If it fails after it has begun to write, the last thing
-// that it writes is the reason. The backup is one consistent cut.
+// Take writes a backup of all types that keep state in a store, or have names. If it fails after it has begun to write,
+// the last thing that it writes is the reason. The stores are read in one consistent cut.
 func Take(ctx context.Context, c Cluster, to io.Writer, o Options) error {
 	v, err := surveyForBackup(ctx, c)
 	if err != nil {
@@ -61,6 +62,10 @@ func Take(ctx context.Context, c Cluster, to io.Writer, o Options) error {
 		}
 		o.lineage = &lineage
 	}
+	o.lists, err = v.withNames(ctx, c)
+	if err != nil {
+		return err
+	}
 	return takeCut(ctx, c, v, to, o)
 }
 
@@ -74,8 +79,8 @@ func surveyForBackup(ctx context.Context, c Cluster) (Survey, error) {
 		return v, unfinished(v.Restore)
 	case len(v.Unverified) > 0:
 		return v, v.unverifiedError()
-	case len(v.Types) == 0:
-		return v, conflict(`a backup has the types with persistence = "embedded" or "postgres"`,
+	case len(v.Types)+len(v.Lists) == 0:
+		return v, conflict(`a backup has the types with persistence = "embedded" or "postgres", and named types`,
 			"no type of this cluster keeps state in a store")
 	}
 	return v, nil

@@ -38,7 +38,7 @@ type Entry struct {
 	// Number and Timeline are its place in the cluster's protocol.BackupLineage. If Number is 0, the rest is not known.
 	Number     uint64
 	Timeline   uint32
-	Empty      bool // it has no entity, or only deleted ones
+	Empty      bool // it has no name, and no entity or only deleted ones
 	Sparse     bool // it has only deleted entities within maxLookahead
 	Incomplete bool // it omits a removed type
 }
@@ -122,7 +122,7 @@ func Identify(from io.Reader, began time.Time, scheduledBy string) (Entry, backu
 			return Entry{}, r.Head, nil, err
 		}
 		e.Cluster, e.Number, e.Timeline = r.Cluster.String(), r.Lineage.Last, r.Lineage.Timeline()
-		e.Empty, e.Incomplete = err == nil, len(r.Omitted) > 0
+		e.Empty, e.Incomplete = err == nil && !r.HasNames(), len(r.Omitted) > 0
 	}
 	e.Name = e.name()
 	return e, r.Head, io.MultiReader(&read, from), nil
