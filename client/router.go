@@ -40,18 +40,28 @@ func (c *Client) sendToRouter(ctx context.Context, router, mode string, value an
 	if router == "" {
 		return nil, fmt.Errorf("%w: the router's name is empty", sharding.ErrNoType)
 	}
-	s := call{table: c.routerTable(router), deadline: deadlineOf(ctx), forward: true, message: &message{
+	r := request{method: http.MethodPost, body: text}
+	return c.sendOnce(ctx, c.routerTable(router), mode, r, func(deadline time.Time) string {
+		return "/routers/" + segment(router) + timeoutQuery(deadline) + "&mode=" + mode
+	})
+}
+
+// sendOnce sends JSON to any node, and retries only what was not done. target gets the deadline of an attempt.
+func (c *Client) sendOnce(
+	ctx context.Context, t *table, mode string, r request, target func(time.Time) string,
+) ([]byte, error) {
+	s := call{table: t, deadline: deadlineOf(ctx), forward: true, message: &message{
 		id: strconv.Itoa(rand.Int()), mode: mode, // the ID spreads the calls over the addresses
 	}}
 	s.budget, s.started = s.table.budget, time.Now()
-	r := request{method: http.MethodPost, contentType: "application/json", body: text, trace: c.traceOf(ctx)}
+	r.contentType, r.trace = "application/json", c.traceOf(ctx)
 	for {
 		n, _ := s.destination()
 		if f := s.await(ctx, n, s.deadline); f != nil {
 			return nil, s.errorOf(ctx, f)
 		}
 		r.deadline = s.attemptDeadline()
-		r.target = "/routers/" + segment(router) + timeoutQuery(r.deadline) + "&mode=" + mode
+		r.target = target(r.deadline)
 		reply, f := n.exchange(ctx, r, mode)
 		if f == nil {
 			s.budget.recordSuccess()

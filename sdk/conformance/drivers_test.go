@@ -170,6 +170,23 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 		return reply, err
 	case "route-tell":
 		return nil, c.TellRouter(ctx, id, map[string]int{"page": 1})
+	case "shard-put":
+		return nil, c.PutShards(ctx, "camera", client.NamedShard{Name: id, Data: []byte(`{"n":1}`), Require: "gpu"})
+	case "shard-delete":
+		return nil, c.DeleteShards(ctx, "camera", id)
+	case "shard-pause":
+		return nil, c.PauseShards(ctx, "camera", id)
+	case "shard-resume":
+		return nil, c.ResumeShards(ctx, "camera", id)
+	case "shard-list":
+		var rows [][]any
+		for s, err := range c.ListShards(ctx, "camera", id) {
+			if err != nil {
+				return nil, err
+			}
+			rows = append(rows, []any{s.Name, s.Data, s.State, s.Owner})
+		}
+		return rows, nil
 	case "find":
 		return findInGo(ctx, c, client.Query{Equal: []any{id, nil}, From: 0, Prefix: id})
 	case "edits":

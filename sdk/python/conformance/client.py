@@ -11,7 +11,7 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from drover import Client, DroverError, LogReplaced, Overloaded, Unavailable, UnknownOutcome, Worker
+from drover import Client, DroverError, LogReplaced, NamedShard, Overloaded, Unavailable, UnknownOutcome, Worker
 
 settings = {"token": ""}  # by the operation that has set them
 getaddrinfo = socket.getaddrinfo
@@ -51,6 +51,11 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
     if op == "other":
         with ThreadPoolExecutor(20) as threads:
             return list(threads.map(lambda _: client.ask("other", "a", "add", 1, timeout=timeout), range(20)))
+    if op == "shard-list":
+        return [[s.name, s.data, s.state, s.owner] for s in client.list_shards("camera", prefix=id)]
+    if op.startswith("shard-"):
+        item = NamedShard(id, {"n": 1}, "gpu") if op == "shard-put" else id
+        return getattr(client, op.removeprefix("shard-") + "_shards")("camera", item, timeout=timeout)
     if op == "route":
         return client.ask_router(id, {"page": 1}, timeout=timeout)
     if op == "route-tell":

@@ -5,6 +5,7 @@ from ._blocking import Client
 from ._client import AsyncClient, Page
 from ._collection import Collection, Item
 from ._log import CursorEntry, CursorPage, Entry, LogPage
+from ._names import NamedShard, ShardStatus
 from ._owners import Owner
 from ._query import Match, MatchPage
 from ._service import Service
@@ -45,6 +46,7 @@ __all__ = [
     "LogReplaced",
     "Match",
     "MatchPage",
+    "NamedShard",
     "NotDone",
     "NotHeld",
     "Overloaded",
@@ -56,6 +58,7 @@ __all__ = [
     "RetryAfter",
     "Service",
     "Shard",
+    "ShardStatus",
     "Trimmed",
     "Turn",
     "Unavailable",

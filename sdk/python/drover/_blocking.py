@@ -13,6 +13,7 @@ from ._batches import Batches
 from ._client import AsyncClient, Page
 from ._http import Token, tls_context
 from ._log import CursorEntry, CursorPage, Entry
+from ._names import NamedShard, ShardStatus
 from ._owners import Owner
 from ._query import Match, MatchPage, Query
 from ._trace import InjectTrace
@@ -326,6 +327,26 @@ class Client:
         again with `refresh`, which fetches the map first. Concurrent calls share a fetch.
         """
         return self._loop.run(self._client.owner(type, key, refresh=refresh, timeout=timeout))
+
+    def put_shards(self, type: str, *shards: NamedShard, timeout: float | None = None) -> None:
+        """Creates named shards, or replaces their data and rules."""
+        self._loop.run(self._client.put_shards(type, *shards, timeout=timeout))
+
+    def delete_shards(self, type: str, *names: str, timeout: float | None = None) -> None:
+        """Stops named shards, and removes them. It ignores unknown names."""
+        self._loop.run(self._client.delete_shards(type, *names, timeout=timeout))
+
+    def pause_shards(self, type: str, *names: str, timeout: float | None = None) -> None:
+        """Stops named shards until `resume_shards`."""
+        self._loop.run(self._client.pause_shards(type, *names, timeout=timeout))
+
+    def resume_shards(self, type: str, *names: str, timeout: float | None = None) -> None:
+        """Lets paused shards start again."""
+        self._loop.run(self._client.resume_shards(type, *names, timeout=timeout))
+
+    def list_shards(self, type: str, *, prefix: str = "") -> Generator[ShardStatus, None, None]:
+        """Yields the named shards, sorted by name."""
+        return self._iterate(self._client.list_shards(type, prefix=prefix))
 
     def _iterate(self, values: AsyncGenerator[T, None]) -> Generator[T, None, None]:
         try:

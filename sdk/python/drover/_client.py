@@ -18,6 +18,7 @@ from ._codec import codec
 from ._http import Broken, Pool, Response, Token, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
 from ._log import CursorEntry, CursorPage, Entry, entry_of, start_after
+from ._names import NamedShard, ShardStatus, status_of
 from ._owners import Owner, Owners
 from ._query import Match, MatchPage, Query, index_path, match_of
 from ._routing import (
@@ -411,6 +412,43 @@ class AsyncClient:
             self._owners[type] = Owners(type, lambda: self._get(self._begin(type, None, None, None, True), path))
         return await self._owners[type].owner(key.encode(errors="surrogateescape"), refresh, deadline)
 
+    async def put_shards(self, type: str, *shards: NamedShard, timeout: float | None = None) -> None:
+        """Creates named shards, or replaces their data and rules.
+
+        Like the other edits, it changes all or none, and returns before the workers have followed. An unknown outcome
+        is not retried, but the caller may repeat any edit.
+        """
+        await self._edit(type, "put", [shard._asdict() for shard in shards], timeout)
+
+    async def delete_shards(self, type: str, *names: str, timeout: float | None = None) -> None:
+        """Stops named shards, and removes them. It ignores unknown names."""
+        await self._edit(type, "delete", list(names), timeout)
+
+    async def pause_shards(self, type: str, *names: str, timeout: float | None = None) -> None:
+        """Stops named shards until `resume_shards`."""
+        await self._edit(type, "pause", list(names), timeout)
+
+    async def resume_shards(self, type: str, *names: str, timeout: float | None = None) -> None:
+        """Lets paused shards start again."""
+        await self._edit(type, "resume", list(names), timeout)
+
+    async def list_shards(self, type: str, *, prefix: str = "") -> AsyncGenerator[ShardStatus, None]:
+        """Yields the named shards, sorted by name."""
+        query = {"prefix": prefix}
+        while True:
+            path = f"/shards/{type}?" + urlencode(query, quote_via=quote)
+            page = await self._get(self._begin(type, None, None, None, True), path)
+            for view in page["shards"]:
+                yield status_of(view)
+            if not page.get("next"):
+                return
+            query["after"] = page["next"]
+
+    async def _edit(self, type: str, verb: str, items: list[Any], timeout: float | None) -> None:
+        call, body = self._begin(type, None, timeout, None, False), dumps({verb: outgoing(items)})
+        if items:
+            await self._get(call, f"/shards/{type}", "Content-Type: application/json\r\n", body)
+
     async def _query(self, type: str, path: str, timeout: float | None, query: Query) -> Any:
         reply = await self._get(self._begin(type, None, timeout, None, True), path)
         if reply.get("outdated") and "on_outdated" in query:
@@ -451,10 +489,10 @@ class AsyncClient:
             await self._recover(call, target, result)
         raise call.final(Unavailable("the client was closed"))
 
-    async def _get(self, call: Call, path: str, headers: str = "") -> Any:
+    async def _get(self, call: Call, path: str, headers: str = "", patch: bytes | None = None) -> Any:
         while not self._closed:
             target = await _next_target(call)
-            result = await self._fetch(target.address, path, target.timeout, target.cluster, headers)
+            result = await self._fetch(target.address, path, target.timeout, target.cluster, headers, patch)
             if result.status == 200:
                 self._budgets[call.type].record_success()
                 return result.value
@@ -480,10 +518,18 @@ class AsyncClient:
         elif not await self._budgets[call.type].await_retry(delay, call.deadline) and not self._closed:
             raise call.final(call.refusal)
 
-    async def _fetch(self, address: str, path: str, timeout: float, cluster: str | None, headers: str = "") -> Result:
+    async def _fetch(
+        self,
+        address: str,
+        path: str,
+        timeout: float,
+        cluster: str | None,
+        headers: str = "",
+        patch: bytes | None = None,
+    ) -> Result:
         try:
             async with self._monitor.guard(address):
-                return await self._pool.get(address, path, timeout, cluster, headers)
+                return await self._pool.get(address, path, timeout, cluster, headers, patch)
         except Broken as error:
             return error.result
 

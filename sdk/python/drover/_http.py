@@ -184,9 +184,16 @@ class Pool:
 
     @contextlib.asynccontextmanager
     async def exchange(
-        self, address: str, connection: _Connection, path: str, headers: str, body: bytes | None, deadline: float
+        self,
+        address: str,
+        connection: _Connection,
+        path: str,
+        headers: str,
+        body: bytes | None,
+        deadline: float,
+        method: str = "POST",
     ) -> AsyncIterator[Response]:
-        """Sends a POST, or a GET if there is no body. The deadline is for the response's headers.
+        """Sends the body, or a GET if there is no body. The deadline is for the response's headers.
 
         Errors of reading within the block become Broken too.
         """
@@ -195,7 +202,7 @@ class Pool:
             headers += f"Content-Length: {len(body)}\r\n"
         if "%" in (written := path.partition("?")[0]):  # lets the node notice if a proxy decodes and resolves it
             headers += f"Drover-Path: {written}\r\n"
-        head = f"{'GET' if body is None else 'POST'} {path} HTTP/1.1\r\nHost: {address}\r\n"
+        head = f"{'GET' if body is None else method} {path} HTTP/1.1\r\nHost: {address}\r\n"
         response = None
         try:
             writer.write(f"{head}{self._authorization()}{headers}\r\n".encode() + (body or b""))
@@ -213,14 +220,21 @@ class Pool:
                 self._discard(writer)
 
     async def get(
-        self, address: str, path: str, timeout: float, cluster: str | None = None, headers: str = ""
+        self,
+        address: str,
+        path: str,
+        timeout: float,
+        cluster: str | None = None,
+        headers: str = "",
+        patch: bytes | None = None,
     ) -> Result:
+        """Sends a GET, or a PATCH if there is a `patch`."""
         deadline = asyncio.get_running_loop().time() + timeout
         try:
             connection = await self.connect(address, timeout / 2)
             async with (
                 self.exchange(
-                    address, connection, path, cluster_header(cluster) + headers, None, deadline
+                    address, connection, path, cluster_header(cluster) + headers, patch, deadline, "PATCH"
                 ) as response,
                 asyncio.timeout_at(deadline),
             ):

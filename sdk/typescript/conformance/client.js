@@ -50,6 +50,17 @@ const operations = {
     Promise.all(Array.from({ length: 20 }, () => client.entity("other", "a").ask("add", 1, { timeout }))),
   route: ({ id }, timeout) => client.askRouter(id, { page: 1 }, { timeout }),
   "route-tell": ({ id }, timeout) => client.tellRouter(id, { page: 1 }, { timeout }).then(() => null),
+  "shard-put": ({ id }) => client.putShards("camera", [{ name: id, data: { n: 1 }, require: "gpu" }]).then(() => null),
+  "shard-delete": ({ id }) => client.deleteShards("camera", [id]).then(() => null),
+  "shard-pause": ({ id }) => client.pauseShards("camera", [id]).then(() => null),
+  "shard-resume": ({ id }) => client.resumeShards("camera", [id]).then(() => null),
+  async "shard-list"({ id }) {
+    const rows = [];
+    for await (const s of client.listShards("camera", { prefix: id })) {
+      rows.push([s.name, s.data, s.state, s.owner ?? ""]);
+    }
+    return rows;
+  },
   page: (entity, timeout) => entity.readLog({ before: "end", limit: 2, timeout }),
   wait: (entity, timeout) => entity.askAndWait("add", 1, { until: (value, reply) => value === reply, timeout }),
   async find({ id }) {

@@ -3,6 +3,7 @@ export type { CallOptions } from "./client/call.ts";
 export { type AskOptions, Client, type ClientOptions, type Entity, type ListOptions, type Page, type WaitOptions, } from "./client/client.ts";
 export type { CountOptions, FindOptions, FindPage } from "./client/find.ts";
 export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
+export type { NamedShard, ShardStatus } from "./client/names.ts";
 export type { Owner, OwnerOptions } from "./client/owners.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";

@@ -11,6 +11,7 @@ export {
 } from "./client/client.ts";
 export type { CountOptions, FindOptions, FindPage } from "./client/find.ts";
 export type { CursorEntry, FollowOptions, LogPage, ReadLogOptions } from "./client/log.ts";
+export type { NamedShard, ShardStatus } from "./client/names.ts";
 export type { Owner, OwnerOptions } from "./client/owners.ts";
 export type { WatchOptions } from "./client/watch.ts";
 export * from "./errors.ts";

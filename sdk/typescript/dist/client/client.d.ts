@@ -4,6 +4,7 @@ import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
 import { type CountOptions, type FindOptions, type FindPage } from "./find.ts";
 import { type CursorEntry, type FollowOptions, type LogPage, type ReadLogOptions } from "./log.ts";
+import type { NamedShard, ShardStatus } from "./names.ts";
 import { type Owner, type OwnerOptions } from "./owners.ts";
 import { type InjectTrace } from "./trace.ts";
 import { type WatchOptions } from "./watch.ts";
@@ -95,6 +96,21 @@ export declare class Client {
      * If the type has named shards, the key is the name. It throws `BadRequestError` if that is unknown or paused.
      */
     owner(type: string, key: string, options?: OwnerOptions): Promise<Owner>;
+    /**
+     * Creates named shards, or replaces their data and rules. Like the other edits, it changes all or none, and returns
+     * before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
+     */
+    putShards(type: string, shards: readonly NamedShard[], options?: CallOptions): Promise<void>;
+    /** Stops named shards, and removes them. It ignores unknown names. */
+    deleteShards(type: string, names: readonly string[], options?: CallOptions): Promise<void>;
+    /** Stops named shards until `resumeShards`. */
+    pauseShards(type: string, names: readonly string[], options?: CallOptions): Promise<void>;
+    /** Lets paused shards start again. */
+    resumeShards(type: string, names: readonly string[], options?: CallOptions): Promise<void>;
+    /** Yields the named shards, sorted by name. The timeout applies to each page. */
+    listShards(type: string, options?: CallOptions & {
+        prefix?: string;
+    }): AsyncGenerator<ShardStatus, void>;
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close(): void;
 }

@@ -134,6 +134,37 @@ export class Client {
         this.#owners.set(type, owners);
         return owners.owner(key, checkTimeout(options.timeout ?? this.#timeout), options);
     }
+    /**
+     * Creates named shards, or replaces their data and rules. Like the other edits, it changes all or none, and returns
+     * before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
+     */
+    putShards(type, shards, options = {}) {
+        return this.#edit(type, "put", shards, options);
+    }
+    /** Stops named shards, and removes them. It ignores unknown names. */
+    deleteShards(type, names, options = {}) {
+        return this.#edit(type, "delete", names, options);
+    }
+    /** Stops named shards until `resumeShards`. */
+    pauseShards(type, names, options = {}) {
+        return this.#edit(type, "pause", names, options);
+    }
+    /** Lets paused shards start again. */
+    resumeShards(type, names, options = {}) {
+        return this.#edit(type, "resume", names, options);
+    }
+    /** Yields the named shards, sorted by name. The timeout applies to each page. */
+    async *listShards(type, options = {}) {
+        const query = new URLSearchParams({ prefix: options.prefix ?? "" });
+        for (;;) {
+            const path = `/shards/${segment(checkName(type, "a type"))}?${query}`;
+            const page = (await this.#get(type, path, options));
+            yield* page.shards;
+            if (!page.next)
+                return;
+            query.set("after", page.next);
+        }
+    }
     /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
     close() {
         this.#closing.abort(new Error("the client is closed"));
@@ -162,6 +193,20 @@ export class Client {
             const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
             if (result.kind === "reply")
                 return result.value;
+            await call.recover(peer, result);
+        }
+    }
+    async #edit(type, verb, items, options) {
+        if (items.length === 0)
+            return;
+        const { timeout = this.#timeout, signal } = options;
+        const path = `/shards/${segment(checkName(type, "a type"))}`;
+        const request = { path, headers: { "Content-Type": "application/json" }, body: stringify({ [verb]: items }) };
+        const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined);
+        for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
+            const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "PATCH", ...request }));
+            if (result.kind === "reply")
+                return;
             await call.recover(peer, result);
         }
     }

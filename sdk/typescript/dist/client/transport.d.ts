@@ -20,7 +20,7 @@ export interface Peer {
     readonly onSilence: Set<(cause: Error) => void>;
 }
 export interface Request {
-    method: "GET" | "POST";
+    method: "GET" | "POST" | "PATCH";
     path: string;
     headers?: OutgoingHttpHeaders;
     body?: string;

@@ -12,6 +12,7 @@ import { Call, type CallOptions, checkTimeout, onAbort } from "./call.ts";
 import { type CountOptions, type FindOptions, type FindPage, indexPath } from "./find.ts";
 import { automaticKey, isAutomatic } from "./keys.ts";
 import { type CursorEntry, type FollowOptions, follow, type LogPage, type ReadLogOptions, startAfter } from "./log.ts";
+import type { NamedShard, ShardStatus } from "./names.ts";
 import { type Owner, type OwnerOptions, Owners } from "./owners.ts";
 import { Router } from "./router.ts";
 import { currentTrace, type InjectTrace } from "./trace.ts";
@@ -236,6 +237,41 @@ export class Client {
     return owners.owner(key, checkTimeout(options.timeout ?? this.#timeout), options);
   }
 
+  /**
+   * Creates named shards, or replaces their data and rules. Like the other edits, it changes all or none, and returns
+   * before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
+   */
+  putShards(type: string, shards: readonly NamedShard[], options: CallOptions = {}): Promise<void> {
+    return this.#edit(type, "put", shards, options);
+  }
+
+  /** Stops named shards, and removes them. It ignores unknown names. */
+  deleteShards(type: string, names: readonly string[], options: CallOptions = {}): Promise<void> {
+    return this.#edit(type, "delete", names, options);
+  }
+
+  /** Stops named shards until `resumeShards`. */
+  pauseShards(type: string, names: readonly string[], options: CallOptions = {}): Promise<void> {
+    return this.#edit(type, "pause", names, options);
+  }
+
+  /** Lets paused shards start again. */
+  resumeShards(type: string, names: readonly string[], options: CallOptions = {}): Promise<void> {
+    return this.#edit(type, "resume", names, options);
+  }
+
+  /** Yields the named shards, sorted by name. The timeout applies to each page. */
+  async *listShards(type: string, options: CallOptions & { prefix?: string } = {}): AsyncGenerator<ShardStatus, void> {
+    const query = new URLSearchParams({ prefix: options.prefix ?? "" });
+    for (;;) {
+      const path = `/shards/${segment(checkName(type, "a type"))}?${query}`;
+      const page = (await this.#get(type, path, options)) as { shards: ShardStatus[]; next?: string };
+      yield* page.shards;
+      if (!page.next) return;
+      query.set("after", page.next);
+    }
+  }
+
   /** Ends all calls and watches, and closes the connections. Idle ones do not keep a process alive. */
   close(): void {
     this.#closing.abort(new Error("the client is closed"));
@@ -264,6 +300,19 @@ export class Client {
     for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
       const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
       if (result.kind === "reply") return result.value;
+      await call.recover(peer, result);
+    }
+  }
+
+  async #edit(type: string, verb: string, items: readonly unknown[], options: CallOptions): Promise<void> {
+    if (items.length === 0) return;
+    const { timeout = this.#timeout, signal } = options;
+    const path = `/shards/${segment(checkName(type, "a type"))}`;
+    const request = { path, headers: { "Content-Type": "application/json" }, body: stringify({ [verb]: items }) };
+    const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined);
+    for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
+      const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "PATCH", ...request }));
+      if (result.kind === "reply") return;
       await call.recover(peer, result);
     }
   }

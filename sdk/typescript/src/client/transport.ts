@@ -45,7 +45,7 @@ export interface Peer {
 }
 
 export interface Request {
-  method: "GET" | "POST";
+  method: "GET" | "POST" | "PATCH";
   path: string;
   headers?: OutgoingHttpHeaders;
   body?: string;

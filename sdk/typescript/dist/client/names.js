@@ -1,0 +1,2 @@
+// The shards of named types, as a client puts and lists them.
+export {};
