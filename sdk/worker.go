@@ -9,7 +9,7 @@ import (
 )
 
 //go:embed worker/all/* worker/go/*.go worker/python/*.py worker/shell/*.sh worker/typescript/*.json
-//go:embed worker/typescript/src/*.ts
+//go:embed worker/typescript/src/*.ts worker/named/*
 var workerFiles embed.FS
 
 // WorkerLanguages returns those that a new worker can be in.
@@ -22,10 +22,38 @@ func WorkerLanguages() []Language {
 	}
 }
 
+// withNames turns the templates' numbers into names and data.
+var withNames = strings.NewReplacer(
+	"12 shards", "the names in `__NAME__.jsonl`",
+	"Kill a worker,", "`drover dev` follows that file. Elsewhere, run `drover shard sync __NAME__ __NAME__.jsonl`.\n\n"+
+		"Kill a worker,",
+	// Go
+	`%d starts with epoch %d", shard.ID(),`, `%s starts with %s and epoch %d", shard.Name(), shard.Data(),`,
+	`%d stops", shard.ID()`, `%s stops", shard.Name()`,
+	"[]float64{500, 100, 100}[shard.ID()%3]", "100",
+	// TypeScript
+	"${shard.id} starts with", "${shard.name} starts with ${JSON.stringify(shard.data)} and",
+	"shard.id % 3 === 0 ? 500 : 100", "100",
+	// Python, and the rest of TypeScript
+	"{shard.id} starts with", "{shard.name} starts with {shard.data} and",
+	"500 if shard.id % 3 == 0 else 100", "100",
+	"{shard.id} stops", "{shard.name} stops",
+	// shell
+	`while read -r shard _; do echo "$shard cost $((shard % 3 ? 100 : 500))"; done`, `cut -f1 | sed "s/$/ cost 100/"`,
+	"$DROVER_SHARD starts with", "$DROVER_NAME starts with $DROVER_DATA and",
+)
+
 // WorkerProject returns the files of a new worker by their paths, with slashes.
-func (l Language) WorkerProject(name string) (map[string]string, error) {
+func (l Language) WorkerProject(name string, named bool) (map[string]string, error) {
 	p := project{}
 	err := errors.Join(p.copy(workerFiles, "worker/all", ""), p.copy(workerFiles, "worker/"+l.Name, ""))
+	if named {
+		for at, text := range p {
+			p[at] = withNames.Replace(text)
+		}
+		err = errors.Join(err, p.copy(workerFiles, "worker/named/node.toml", "node.toml"),
+			p.copy(workerFiles, "worker/named/names.jsonl", name+".jsonl"))
+	}
 	fill := strings.NewReplacer("__NAME__", name, "__SOURCE__", l.Source, "__START__", l.Start)
 	for at, text := range p {
 		p[at] = fill.Replace(text)

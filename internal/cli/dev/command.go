@@ -36,6 +36,7 @@ func NewCommand() *cobra.Command {
 		Long: `Start nodes on loopback from FILE (default node.toml), and the project's service or workers. After
 each edit, build the service or the strategy again and swap it in, restart the workers, and apply the
 indexes and feeds of FILE. If a build fails, its output is shown, and the old code keeps serving.
+The list of a named type follows the file TYPE.jsonl beside FILE, if there is one.
 
 A generated project needs no flags. Each node keeps its data and its whole log in data-NAME. Ctrl-C
 stops everything; a second one does not wait for the nodes to shut down.`,

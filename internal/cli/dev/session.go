@@ -49,6 +49,7 @@ type session struct {
 	built   map[task][sha256.Size]byte // the sources that each task has last run on
 	file    *config.Config             // as it was last applied
 	defined map[string]string          // the cluster's indexes and feeds, by the names of their settings
+	synced  map[string]string          // the files of names, as they were last synced
 	recheck time.Duration              // doubles with each stopped task, since a build may change its own sources
 	invalid string                     // the file's error that was last shown
 }
@@ -61,7 +62,7 @@ func newSession(o options, out *console) (*session, error) {
 	s := &session{
 		cluster: &cluster{options: o, drover: drover, console: out},
 		built:   map[task][sha256.Size]byte{}, defined: map[string]string{}, recheck: recheckEvery,
-		others: map[string]func() bool{},
+		others: map[string]func() bool{}, synced: map[string]string{},
 	}
 	s.file, err = s.load(s.settings(0))
 	if errors.Is(err, config.ErrNoFile) {
@@ -306,6 +307,7 @@ func (s *session) awaitCluster(ctx context.Context) error {
 		s.swap(ctx, s.tasks()) // the cluster remembers the modules of the last session
 		s.defined = s.definitionsOfCluster(ctx)
 		s.define(ctx, s.file)
+		s.syncNames(ctx)
 	}
 	for _, line := range s.also {
 		s.others[line] = func() bool { return false }
@@ -392,6 +394,7 @@ func (s *session) deployEdit(ctx context.Context) error {
 			return err
 		}
 		ok = s.swap(ctx, done) && ok
+		s.syncNames(ctx)
 		if err := cmp.Or(s.restartOthers(ctx), s.restartWorkers(ctx)); err != nil {
 			return err
 		}

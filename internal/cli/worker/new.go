@@ -37,6 +37,7 @@ directory is never modified.`,
 	}
 	command.CompleteArgs(cmd, -1)
 	lang, asJSON := cmd.Flags().String("lang", "", "`language`: "+strings.Join(names, ", ")), command.JSONFlag(cmd)
+	named := cmd.Flags().Bool("named", false, "give the shards names and data, from the file NAME.jsonl")
 	_ = cmd.RegisterFlagCompletionFunc("lang", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		at, name, dir := slices.Index(names, *lang), filepath.Base(args[0]), filepath.Clean(args[0])
@@ -49,7 +50,7 @@ directory is never modified.`,
 				"use lowercase letters, digits and single hyphens, at most 64, starting with a letter: my-poller")
 		}
 		l := sdk.WorkerLanguages()[at]
-		files, err := l.WorkerProject(name)
+		files, err := l.WorkerProject(name, *named)
 		if err == nil {
 			err = command.WriteProject(dir, files)
 		}
