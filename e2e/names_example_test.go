@@ -1,0 +1,136 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/storage/postgres/pgtest"
+)
+
+// awaitRunningNames waits until a type has so many names, and all of them run.
+func (s *devSession) awaitRunningNames(typ string, n int) (v spec.NamesView) {
+	s.t.Helper()
+	eventually(s.t, fmt.Sprint(n, " names run"), func() error {
+		v = spec.NamesView{}
+		err := s.get("/shards/"+typ+"?state=running&limit=10000", &v)
+		if err == nil && (len(v.Shards) != n || v.Total != n) {
+			return fmt.Errorf("%d of %d run", len(v.Shards), v.Total)
+		}
+		return err
+	})
+	return v
+}
+
+func needPrograms(t *testing.T, programs ...string) {
+	for _, name := range programs {
+		if _, err := exec.LookPath(name); err != nil {
+			require.Empty(t, os.Getenv("ALL_LANGUAGES"), "%s is not installed", name)
+			t.Skip("needs " + name)
+		}
+	}
+}
+
+// A named project runs the names of its file, and follows an edit of that.
+func TestNamedWorkerProjects(t *testing.T) {
+	beside(t)
+	for _, language := range []string{"shell", "python", "go", "typescript"} {
+		t.Run(language, func(t *testing.T) {
+			if language != "shell" && os.Getenv("ALL_LANGUAGES") == "" {
+				t.Skip("ALL_LANGUAGES is not set")
+			}
+			home := filepath.Join(t.TempDir(), "camera")
+			cli(t, "worker", "new", home, "--lang", language, "--named")
+			s := startDev(t, home, 1)
+			if language == "typescript" {
+				s.awaitInstall()
+			}
+			s.await(`shard oslo starts .*https://oslo.example`)
+			s.save("camera.jsonl", `{"name":"a b","data":{"url":"new"}}`)
+			s.await(`shard a b starts .*new`)
+			s.awaitRunningNames("camera", 1)
+		})
+	}
+}
+
+// The steps of examples/sites/README.md. A psql that dies after some of its rows deletes nothing.
+func TestSitesExample(t *testing.T) {
+	beside(t)
+	needPrograms(t, "psql", "python3")
+	db, home, tools := pgtest.Start(t), copyOfExample(t, "sites"), t.TempDir()
+	db.SQL(readWhole(t, "../examples/sites/sites.sql"))
+	ports := map[string]int{"blog": freePorts(t), "docs": freePorts(t), "shop": freePorts(t)}
+	for name, port := range ports {
+		db.SQL(fmt.Sprintf("UPDATE sites SET port = %d WHERE name = '%s'", port, name))
+	}
+	awaitSite := func(port int, serves bool) {
+		t.Helper()
+		eventually(t, fmt.Sprint("port ", port, " serves: ", serves), func() error {
+			const fetch = "import sys, urllib.request as r; assert b'row' in r.urlopen(sys.argv[1]).read()"
+			err := exec.Command("python3", "-c", fetch, fmt.Sprint("http://127.0.0.1:", port)).Run()
+			if (err == nil) != serves {
+				return errNotYet
+			}
+			return nil
+		})
+	}
+	s := startDev(t, home, 1, "--also", fmt.Sprintf(`PATH=%s:"$PATH" DATABASE_URL='%s' ./sync.sh`, tools, db.URL))
+	s.awaitRunningNames("site", 3)
+	awaitSite(ports["blog"], true)
+	awaitSite(ports["docs"], true)
+
+	psql, _ := exec.LookPath("psql")
+	cutOff := filepath.Join(tools, "psql")
+	require.NoError(t, os.WriteFile(cutOff+"~", []byte("#!/bin/sh\n"+psql+` "$@" | head -2; exit 2`), 0o700))
+	require.NoError(t, os.Rename(cutOff+"~", cutOff))
+	s.await("psql has failed")
+	s.awaitRunningNames("site", 3)
+	require.NoError(t, os.Remove(cutOff))
+
+	moved := freePorts(t)
+	db.SQL(fmt.Sprintf("UPDATE sites SET port = %d WHERE name = 'blog'; DELETE FROM sites WHERE name = 'docs'", moved))
+	awaitSite(moved, true)
+	awaitSite(ports["blog"], false)
+	awaitSite(ports["docs"], false)
+}
+
+// The connectors of docs/workers/names.md run from its blocks, each on a worker that it may use.
+func TestNamesPage(t *testing.T) {
+	beside(t)
+	needPrograms(t, "psql", "python3")
+	page := readWhole(t, "../docs/workers/names.md")
+	block := func(begin string) string {
+		return regexp.MustCompile("(?s)```\\w+\n(" + regexp.QuoteMeta(begin) + ".*?)```").FindStringSubmatch(page)[1]
+	}
+	db, home := pgtest.Start(t), filepath.Join(t.TempDir(), "project")
+	db.SQL(block("CREATE TABLE") + "INSERT INTO connectors " +
+		"SELECT 'c' || i, 'https://' || i, i % 10 = 0, i % 25 = 0 FROM generate_series(1, 2000) i")
+	cli(t, "worker", "new", home, "--lang", "python", "--named")
+	files := map[string]string{"node.toml": block("[[type]]"), "sync.sh": block("rows="), "worker.py": block("import")}
+	require.Less(t, strings.Count(files["node.toml"]+files["sync.sh"]+files["worker.py"], "\n"), 25)
+	files["connector.py"] = "def poll(name, url, epoch):\n    if name == 'c7': print('polled', url)\n    return 10\n"
+	for name, text := range files {
+		require.NoError(t, os.WriteFile(filepath.Join(home, name), []byte(text), 0o600))
+	}
+	s := startDev(t, home, 1,
+		"--also", fmt.Sprintf(`PATH=%s:"$PATH" DATABASE_URL='%s' sh sync.sh`, filepath.Dir(drover), db.URL),
+		"--worker", `export REGION=eu SIZE=small; case $DROVER_WORKER in w1) SIZE=large;; w3) REGION=us;; esac; `+
+			"exec python3 worker.py")
+	permitted := map[string]string{"": "w1 w2 w3", "region=eu": "w1 w2"}
+	rules := map[string]bool{}
+	for _, shard := range s.awaitRunningNames("connector", 2000).Shards {
+		require.Contains(t, "w1 "+permitted[shard.Require], string(shard.Owner), shard.Name)
+		rules[shard.Require] = true
+	}
+	require.Len(t, rules, 4)
+	s.await("polled https://7")
+}

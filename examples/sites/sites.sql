@@ -1,0 +1,2 @@
+CREATE TABLE IF NOT EXISTS sites (name text PRIMARY KEY, port integer NOT NULL UNIQUE);
+INSERT INTO sites VALUES ('blog', 18201), ('docs', 18202), ('shop', 18203) ON CONFLICT DO NOTHING;
