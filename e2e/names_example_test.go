@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"filippo.io/age"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/spec"
@@ -60,6 +61,28 @@ func TestNamedWorkerProjects(t *testing.T) {
 			s.awaitRunningNames("camera", 1)
 		})
 	}
+}
+
+// The commands encrypt a list with its backup, and count its names.
+func TestEncryptedBackupOfNames(t *testing.T) {
+	beside(t)
+	dir := t.TempDir()
+	home, file, keyFile := filepath.Join(dir, "camera"), filepath.Join(dir, "a.backup"), filepath.Join(dir, "key")
+	key, err := age.GenerateX25519Identity()
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(keyFile, []byte(key.String()), 0o600))
+	cli(t, "worker", "new", home, "--lang", "shell", "--named")
+	old := startDev(t, home, 1)
+	old.awaitRunningNames("camera", 6)
+	cli(t, "shard", "pause", "camera", "oslo", "--address", old.http)
+	cli(t, "cluster", "backup", file, "--recipient", key.Recipient().String(), "--address", old.http)
+	require.True(t, strings.HasPrefix(readWhole(t, file), "age-encryption.org/"))
+	require.Contains(t, cli(t, "cluster", "restore", file, "--check", "--identity", keyFile),
+		"camera, 6 names: 1 paused, 0 pinned")
+
+	cli(t, "shard", "sync", "camera", os.DevNull, "--confirm", "--address", old.http)
+	cli(t, "cluster", "restore", file, "--identity", keyFile, "--type", "camera", "--address", old.http)
+	require.Contains(t, cli(t, "shard", "list", "camera", "--state", "paused", "--address", old.http), "oslo")
 }
 
 // The steps of examples/sites/README.md. A psql that dies after some of its rows deletes nothing.

@@ -4,7 +4,8 @@ export PGCONNECT_TIMEOUT=5
 query="SELECT json_build_object('name', name, 'data', port) FROM sites"
 while :; do
 	if rows=$(psql -XAtc "$query" "$DATABASE_URL"); then
-		printf '%s\n' "$rows" | "${DROVER:-../../bin/drover}" shard sync site - | grep -v ' 0 created, 0 changed, 0 deleted'
+		printf '%s\n' "$rows" | "${DROVER:-../../bin/drover}" shard sync site - |
+			grep -v ' 0 created, 0 changed, 0 deleted'
 	else
 		echo "psql has failed, so the list stays as it is"
 	fi

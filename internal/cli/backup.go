@@ -332,7 +332,7 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 				l.Paused, l.Pinned))
 		}
 		if s.Salvaged {
-			row("  salvaged", "it lacks the lists of named types: sync those, or restore them from a backup with --type")
+			row("  salvaged", "it lacks any names of shards: sync them, or restore them from a backup with --type")
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.Settings)) {
 			row("  setting", fmt.Sprintf("%s = %q", name, r.Settings[name]))
