@@ -1,4 +1,5 @@
-// Package backup makes backups of what entities keep, and restores them. It owns their format.
+// Package backup makes backups of what entities keep and of the lists of names, and restores them. It owns their
+// format.
 //
 // The node that an operator asks does the work (Take, Restore). It goes to the owner of each shard, where an Owner
 // reads or writes one page at a time. So the memory that is needed does not grow with the state, and each store is

@@ -147,6 +147,7 @@ func mendSums(b []byte) []byte {
 func FuzzReader(f *testing.F) {
 	f.Add(encode(f, someHead, somePages...))
 	f.Add(encodeAs(f, formatPlain, someHead, somePages...))
+	f.Add(encodeAs(f, formatNamed, headWithLists(someList), somePages...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		sum, pages, err := decode(mendSums(b))
 		if err != nil {
