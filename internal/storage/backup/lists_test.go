@@ -31,7 +31,9 @@ func TestRewriteKeepsLists(t *testing.T) {
 }
 
 func TestDamagedListsAreRefused(t *testing.T) {
-	of := func(n protocol.NamedShard) []List { return []List{{Type: "a", Count: 1, Names: []Name{{NamedShard: n}}}} }
+	of := func(n protocol.NamedShard) []List {
+		return []List{{Type: "a", Count: 1, Names: []Name{{NamedShard: n}}}}
+	}
 	for why, lists := range map[string][]List{
 		"twice":     {someList, someList},
 		"too few":   {{Type: "a", Count: 2, Names: someList.Names}},
