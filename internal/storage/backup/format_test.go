@@ -111,7 +111,7 @@ func TestWhatIsNoWholeBackup(t *testing.T) {
 		file []byte
 	}{
 		{"is not a backup", []byte("name = 1")},
-		{"has format 4", []byte(magic + "\x04")},
+		{"has format 5", []byte(magic + "\x05")},
 		{"size exceeds", with(Row{Value: make([]byte, maxFrame)})},
 		{"has trailing data", slices.Concat(whole, whole)},
 		{"checksum", slices.Concat(whole[:first], whole[second:])},
@@ -147,6 +147,7 @@ func mendSums(b []byte) []byte {
 func FuzzReader(f *testing.F) {
 	f.Add(encode(f, someHead, somePages...))
 	f.Add(encodeAs(f, formatPlain, someHead, somePages...))
+	f.Add(encodeAs(f, formatNamed, headWithLists(someList), somePages...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		sum, pages, err := decode(mendSums(b))
 		if err != nil {
