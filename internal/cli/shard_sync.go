@@ -52,7 +52,7 @@ data and require are optional. Names that the input lacks are deleted, and pause
 The whole input is checked first, and only the differences are sent. Those of a large sync take
 several edits; if it is interrupted, run it again.`,
 		Example: "  drover shard sync camera cameras.jsonl --dry-run\n" +
-			"  psql -Atc 'select row_to_json(c) from cameras c' | drover shard sync camera -",
+			"  psql -Atc 'select row_to_json(c) from cameras c' >rows && drover shard sync camera rows",
 		Args: command.Wants("TYPE", "FILE"),
 	}
 	command.CompleteArgs(cmd, 1, command.CompleteTypes)
