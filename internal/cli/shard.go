@@ -120,6 +120,7 @@ var causeTexts = map[protocol.Cause]string{
 	protocol.CauseColocate:   "it follows its leading shard",
 	protocol.CauseOperator:   "an operator moved or pinned it",
 	protocol.CauseFailed:     "it failed on its worker",
+	protocol.CausePut:        "an operator put or resumed its name",
 	protocol.CauseEdited:     "an operator put or paused its name",
 	protocol.CauseRoom:       "a shard that fewer workers may run needed its place",
 	protocol.CauseAborted:    "its migration was aborted",

@@ -19,6 +19,7 @@ const KindEditNames Kind = 79
 // The causes that only named types have.
 const (
 	CauseEdited Cause = "edited" // an EditNames has stopped the shard
+	CausePut    Cause = "put"    // an EditNames has left the shard in need of an owner
 	CauseRoom   Cause = "room"   // another name needs its place, and may run on fewer workers
 )
 

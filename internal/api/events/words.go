@@ -33,6 +33,7 @@ var causes = map[protocol.Cause]string{
 	protocol.CauseLapsed:     "The node's lease expired.",
 	protocol.CauseSuperseded: "The node restarted.",
 	protocol.CauseTimeout:    "The handoff timed out.",
+	protocol.CausePut:        "The name was put or resumed.",
 	protocol.CauseEdited:     "A new rule forbids the owner.",
 	protocol.CauseRoom:       "A shard that fewer workers may run needs the place.",
 	protocol.CauseOperator:   byOperator,

@@ -27,6 +27,14 @@ func (m *Machine) followEdit(t *metadata.Type) {
 	}
 }
 
+// allocationCause returns why a shard needs an owner: an edit of its name, or else the usual cause.
+func allocationCause(t *metadata.Type, i uint32, usual protocol.Cause) protocol.Cause {
+	if last := t.LastCause(i); t.Named() && (last == "" || last == protocol.CauseEdited) {
+		return protocol.CausePut
+	}
+	return usual
+}
+
 // findNamed is findShard for a request that gives a name if the type is named, and otherwise a number.
 func findNamed(s *metadata.State, of sharding.TypeName, shard sharding.ShardID, name string) (
 	*metadata.Type, uint32, Result,

@@ -438,3 +438,62 @@ func TestDeadlyNameIsQuarantinedOnAPermittedSpare(t *testing.T) {
 		assert.True(t, w.silent || w.shards() > 0, "no spare is kept for a paused name")
 	}
 }
+
+func TestSecondEditDoesNotOutdateTheAcknowledgementOfAStop(t *testing.T) {
+	r := newNamedRig(t, nil, "us")
+	r.put(protocol.NamedShard{Name: "a"})
+	r.run(time.Second)
+	w := r.workers[0]
+	r.put(protocol.NamedShard{Name: "a", Data: []byte("1")})
+	w.follow(r.at, r.call("t", w.call).Replies[0])
+	require.Len(t, w.reply.Stop, 1)
+	r.put(protocol.NamedShard{Name: "a", Data: []byte("2")})
+	reply := r.call("t", w.call).Replies[0]
+	assert.Empty(t, reply.Stop, "a library would not call again before its renewal")
+	assert.Len(t, reply.Run, 1)
+}
+
+func TestEditsDoNotPostponeTheTimeoutOfAStop(t *testing.T) {
+	r := newNamedRig(t, nil, "us")
+	r.put(protocol.NamedShard{Name: "a"})
+	r.run(time.Second)
+	r.workers[0].hangs = true
+	first := r.record(0).Epoch
+	for k := range 12 {
+		r.put(protocol.NamedShard{Name: "a", Data: fmt.Append(nil, k)})
+		r.run(5 * time.Second)
+	}
+	assert.Greater(t, r.record(0).Epoch, first)
+}
+
+func TestExplanationsOfNames(t *testing.T) {
+	r := newNamedRig(t, nil)
+	r.put(items("n", 2, "")...)
+	r.run(time.Second)
+	assert.Contains(t, r.blocked("n0"), "no worker can be its owner")
+	w := r.addIn("us")
+	r.run(2 * workerLease)
+	tt := r.m.state.Type("t")
+	assert.Equal(t, protocol.CausePut, tt.LastCause(0))
+
+	// One entry vacates a number, and has a failure of another name.
+	r.edit(protocol.EditNames{Delete: []string{"n0"}})
+	w.fails = func(uint32) bool { return true }
+	w.follow(r.at, r.call("t", w.call).Replies[0])
+	r.at = r.at.Add(time.Second)
+	r.commit(r.step(WorkersCalled{ID: 1, Type: "t", Calls: []workerapi.Call{w.call}}))
+	require.Nil(t, tt.Item(0))
+	assert.Equal(t, protocol.CauseFailed, tt.LastCause(1))
+}
+
+func TestNoteHasTheNameOfANumberThatItsEntryVacates(t *testing.T) {
+	r := newNamedRig(t, nil, "us")
+	r.put(protocol.NamedShard{Name: "a"})
+	r.run(time.Second)
+	w := r.workers[0]
+	w.call.Running, w.call.Failed, w.call.Load = nil, w.call.Running, nil
+	r.at = r.at.Add(time.Second)
+	out := r.step(Requested{ID: 1, Request: EditNames{Body: protocol.EditNames{Type: "t", Delete: []string{"a"}}}})
+	out = append(out, r.step(WorkersCalled{ID: 2, Type: "t", Calls: []workerapi.Call{w.call}})...)
+	assert.Contains(t, fmt.Sprint(of[Note](r.commit(out))), `has failed: "a"}`)
+}

@@ -189,3 +189,26 @@ func TestEditsWaitForNoPreparation(t *testing.T) {
 		assert.Empty(t, target.reply.Prepare, name)
 	}
 }
+
+func TestAbortedPreparationsAreNotRepeatedAtOnce(t *testing.T) {
+	drain := func(r *workerRig) { r.ask(DrainType{Type: "t", Node: "w0001", On: true}) }
+	leave := func(r *workerRig) { r.workers[0].leave() }
+	fails := func(w *testWorker) { w.loadTime, w.loadFails = 0, true }
+	ill := func(w *testWorker) { w.call.Unhealthy = "ill" }
+	for name, c := range map[string]struct {
+		owner  func(*workerRig)
+		target func(*testWorker)
+	}{
+		"the owner leaves, and the target fails":        {leave, fails},
+		"the owner leaves, and the target is unhealthy": {leave, ill},
+		"the owner drains, and the target is unhealthy": {drain, ill},
+	} {
+		r, _, target := newPreparingRig(t)
+		c.target(target)
+		r.run(time.Second)
+		c.owner(r)
+		r.notes = nil
+		r.run(time.Minute)
+		assert.Less(t, len(r.notes), 30, name)
+	}
+}

@@ -35,7 +35,7 @@ func (m *Machine) answered(ev StrategyAnswered) {
 			continue
 		}
 		r.takeTerms(call, ev.Terms)
-		failure := ev.check(call)
+		failure := ev.check(t, call)
 		reply := &scheduler.Reply{Verdict: verdictOK, Homes: ev.Homes, Plan: ev.Plan, Record: ev.Record}
 		if failure != nil {
 			reply.Verdict = failure.Verdict
@@ -53,7 +53,7 @@ func (m *Machine) answered(ev StrategyAnswered) {
 }
 
 // check holds an answer against what was asked, by the very rules that the host goes by.
-func (ev *StrategyAnswered) check(c *scheduler.Call) *StrategyFailure {
+func (ev *StrategyAnswered) check(t *metadata.Type, c *scheduler.Call) *StrategyFailure {
 	if ev.Failure != nil {
 		return ev.Failure
 	}
@@ -66,7 +66,7 @@ func (ev *StrategyAnswered) check(c *scheduler.Call) *StrategyFailure {
 		err = decision.CheckStandbyHomes(c.Input, c.Shards, ev.Homes)
 	}
 	if err == nil {
-		err = ev.breaksTerms(c)
+		err = ev.breaksTerms(t, c)
 	}
 	if err != nil {
 		return &StrategyFailure{Verdict: verdictOutput, Detail: err.Error()}

@@ -371,7 +371,7 @@ func (m *Machine) mayRevert(r *run, t *metadata.Type) bool {
 }
 
 // breaksTerms returns an error if a decision gives a shard to a node that the terms of the same call forbid.
-func (ev *StrategyAnswered) breaksTerms(c *scheduler.Call) error {
+func (ev *StrategyAnswered) breaksTerms(t *metadata.Type, c *scheduler.Call) error {
 	if ev.Terms == nil || len(ev.Terms.Require) == 0 {
 		return nil
 	}
@@ -388,8 +388,8 @@ func (ev *StrategyAnswered) breaksTerms(c *scheduler.Call) error {
 		}
 		// A strategy must follow a pin, which the leader is about to lift.
 		if rule := ev.Terms.Broken(mv.Shard, mv.Target); rule != "" && c.Input.PinnedTo(mv.Shard) != mv.Target {
-			return fmt.Errorf("shard %d to %s: its own %s forbids that node", mv.Shard, c.Input.Nodes[mv.Target].Name,
-				rule)
+			return fmt.Errorf("shard %s to %s: its own %s forbids that node", t.Label(mv.Shard),
+				c.Input.Nodes[mv.Target].Name, rule)
 		}
 	}
 	return nil

@@ -201,7 +201,7 @@ func (m *Machine) watchWorkers(t *metadata.Type, f *workerFleet) {
 		m.charge(int(t.NumShards()), costOfRecord)
 		for i := range t.NumShards() {
 			if t.State(i) == protocol.Unassigned && t.Wanted(i) {
-				r.scheduler.Allocate(i, protocol.CauseEager)
+				r.scheduler.Allocate(i, allocationCause(t, i, protocol.CauseEager))
 			}
 		}
 	}
@@ -272,7 +272,7 @@ func (m *Machine) reconcileWorker(r *run, t *metadata.Type, i uint32) {
 		r.monitoring.excuse(i) // the number may have another name or class now
 	}
 	if t.State(i) == protocol.Unassigned && t.Wanted(i) {
-		r.scheduler.AllocateAfter(i, protocol.CauseMembership, f.RetryAt(i))
+		r.scheduler.AllocateAfter(i, allocationCause(t, i, protocol.CauseMembership), f.RetryAt(i))
 	}
 }
 
@@ -297,6 +297,7 @@ const (
 
 // tellWorkers makes one note for each kind of change, with the first one as an example.
 func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
+	f := m.fleetOf(t)
 	tell := func(kind string, level NoteLevel, n int, noun, what string, example any) {
 		first := ":"
 		if n > 1 {
@@ -314,10 +315,10 @@ func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
 	if n := len(c.Expired); n > 0 {
 		tell(NoteWorkersExpired, Warn, n, "worker", "not renewed the lease", c.Expired[0].Node)
 	}
-	for _, i := range m.fleetOf(t).TakeQuarantined() {
-		_, reason := m.fleetOf(t).Failure(i)
+	for _, i := range f.TakeQuarantined() {
+		_, reason := f.Failure(i)
 		m.note(Note{Kind: NoteShardsFailed, Level: Warn, Type: t.Name(), Shard: sharding.ShardID(i), Count: 1,
-			Text: fmt.Sprintf("shard %s of %s is in quarantine: %s; see their logs", t.Label(i), t.Name(), reason)})
+			Text: fmt.Sprintf("shard %s of %s is in quarantine: %s; see their logs", f.Label(i), t.Name(), reason)})
 	}
 	healthy := func(h protocol.SetHealth) bool { return len(h.Conditions) == 0 }
 	if sick := slices.DeleteFunc(slices.Clone(c.Health), healthy); len(sick) > 0 {
@@ -325,17 +326,19 @@ func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
 		tell(NoteWorkersUnhealthy, Warn, len(sick), "worker", "become unhealthy", example)
 	}
 	if n := len(c.Failed); n > 0 {
-		worker, reason := m.fleetOf(t).Failure(uint32(c.Failed[0].Shard))
-		example := fmt.Sprintf("%s on %s (%s)", t.Label(uint32(c.Failed[0].Shard)), worker, reason)
+		example := f.Label(uint32(c.Failed[0].Shard))
+		if worker, reason := f.Failure(uint32(c.Failed[0].Shard)); worker != "" { // an edit may have come first
+			example += fmt.Sprintf(" on %s (%s)", worker, reason)
+		}
 		tell(NoteShardsFailed, Warn, n, "shard", "failed", example)
 	}
 	if n := len(c.TimedOut); n > 0 {
-		example := t.Label(uint32(c.TimedOut[0].Shard))
+		example := f.Label(uint32(c.TimedOut[0].Shard))
 		tell(NoteShardsTimedOut, Warn, n, "shard", "not started or stopped within worker.timeout", example)
 	}
 	if n := len(c.Aborted); n > 0 {
 		mv := c.Aborted[0]
-		example := fmt.Sprintf("%s to %s (%s)", t.Label(uint32(mv.Shard)), mv.Target.Node, mv.Reason)
+		example := fmt.Sprintf("%s to %s (%s)", f.Label(uint32(mv.Shard)), mv.Target.Node, mv.Reason)
 		tell(scheduler.NoteMoveAborted, Warn, n, "move", "been aborted", example)
 	}
 	if c.Resize {

@@ -528,3 +528,18 @@ func TestClusterWithoutWorkerTypesHasNoRounds(t *testing.T) {
 	assert.Equal(t, CodeUnknownType, answer.Code)
 	assert.Zero(t, r.m.rounds)
 }
+
+func TestWorkerThatLeavesWhileQueuedNeverJoins(t *testing.T) {
+	r := newWorkerRig(t, 1, nil)
+	var calls []workerapi.Call
+	for range 200 {
+		calls = append(calls, r.add("").call)
+	}
+	r.m.rounds.next = r.at.Add(time.Second)
+	r.do(WorkersCalled{ID: 1, Type: "t", Calls: calls})
+	last := r.workers[199]
+	last.call.State = workerapi.Gone
+	r.run(3 * time.Second)
+	assert.True(t, r.registered(r.workers[198]))
+	assert.False(t, r.registered(last))
+}

@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/protocol"
@@ -30,6 +31,10 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 		return &workerapi.Reply{State: workerapi.Unnamed}
 	}
 	f.noteAhead(now, c)
+	if c.State != "" && f.pending.joining[who] { // it would be registered after its end, and seem to die young
+		delete(f.pending.joining, who)
+		f.pending.joined = slices.DeleteFunc(f.pending.joined, func(w protocol.JoinedWorker) bool { return w.Member == who })
+	}
 	n, s := f.sessionOf(who)
 	switch {
 	case s == nil:

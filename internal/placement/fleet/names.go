@@ -3,6 +3,7 @@ package fleet
 import (
 	"bytes"
 	"slices"
+	"strconv"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
@@ -16,10 +17,18 @@ func (f *Fleet) Grow() {
 	s, n := &f.shards, f.t.NumShards()
 	s.since, s.queued, s.told = metadata.Grown(s.since, n), metadata.Grown(s.queued, n), metadata.Grown(s.told, n)
 	s.listed, s.restarts = metadata.Grown(s.listed, n), metadata.Grown(s.restarts, n)
-	s.deaths, s.items = metadata.Grown(s.deaths, n), metadata.Grown(s.items, n)
+	s.deaths, s.items, s.stopAt = metadata.Grown(s.deaths, n), metadata.Grown(s.items, n), metadata.Grown(s.stopAt, n)
 	for name, levels := range s.metrics { // unordered: each is changed alone
 		s.metrics[name] = metadata.Grown(levels, n)
 	}
+}
+
+// Label is that of a shard before its last change, until ShardChanged. That may have vacated its number.
+func (f *Fleet) Label(i uint32) string {
+	if f.t.Named() && f.shards.items[i] != nil {
+		return strconv.Quote(f.shards.items[i].Name)
+	}
+	return f.t.Label(i)
 }
 
 // followItem forgets what was known of a number's last name. New data may be the repair of a bad shard, so it ends the

@@ -22,10 +22,11 @@ import (
 
 // preparation is that of one shard by one target.
 type preparation struct {
-	target uint32 // a slot
-	since  sharding.Instant
-	begin  bool   // the handoff is to begin
-	abort  string // or why the move is to be aborted
+	target   uint32            // a slot
+	severity metadata.Severity // of the target when it was chosen; the scheduler may have had no better one
+	since    sharding.Instant
+	begin    bool   // the handoff is to begin
+	abort    string // or why the move is to be aborted
 }
 
 func (p *preparation) ended() bool { return p.begin || p.abort != "" }
@@ -43,7 +44,8 @@ func (f *Fleet) followPreparation(now sharding.Instant, i uint32) {
 	case !f.t.IsCopying(i):
 		delete(f.shards.preparations, i)
 	case p == nil || p.target != f.t.Target(i):
-		f.shards.preparations[i] = &preparation{target: f.t.Target(i), since: now, begin: f.off.Calls}
+		n := f.t.Target(i)
+		f.shards.preparations[i] = &preparation{target: n, severity: f.t.Node(n).Severity, since: now, begin: f.off.Calls}
 		f.pending.preparations = f.pending.preparations || f.off.Calls
 	}
 }
@@ -91,7 +93,7 @@ func (f *Fleet) reviewPreparations(now sharding.Instant) {
 		owner, target := t.Node(t.Owner(i)), t.Node(p.target)
 		switch late := now.Sub(p.since) > f.prepareTimeout(); {
 		case p.ended():
-		case !target.Eligible() || target.Severity > owner.Severity || f.forbids(i, target.Member):
+		case !target.Eligible() || target.Severity > max(owner.Severity, p.severity) || f.forbids(i, target.Member):
 			p.abort = "it may no longer get the shard"
 		case !t.MayAwaitTarget(i) || f.forbids(i, owner.Member):
 			p.begin = true

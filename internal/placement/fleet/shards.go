@@ -33,6 +33,7 @@ type shards struct {
 	since        []sharding.Instant // when its start, stop or fence began; 0 if it runs, or has no owner
 	queued       []sharding.Instant // that may have waited for another until then
 	told         []bool             // its owner has called since it last changed
+	stopAt       []uint64           // see changedAt
 	inTransit    int                // how many of those are not 0
 	listed       []listing          // what the call in hand says; otherwise all are unlisted
 	failures     map[uint32]failure
@@ -72,7 +73,7 @@ func newShards(n uint32) shards {
 		since: make([]sharding.Instant, n), listed: make([]listing, n), failures: map[uint32]failure{},
 		told: make([]bool, n), metrics: map[string][]level{}, whole: map[string]bool{},
 		queued: make([]sharding.Instant, n), restarts: make([]restart, n), deaths: make([]*deaths, n),
-		items: make([]*metadata.Item, n), preparations: map[uint32]*preparation{},
+		items: make([]*metadata.Item, n), stopAt: make([]uint64, n), preparations: map[uint32]*preparation{},
 	}
 }
 
@@ -93,19 +94,23 @@ func (f *Fleet) InTransit() int { return f.shards.inTransit }
 func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 	f.followItem(i)
 	f.followPreparation(now, i)
-	if f.t.State(i) == protocol.Homed && f.t.GrantedAt(i) != f.t.Cluster().Index() { // nothing changes for its owner
-		return
+	state, stops := f.t.State(i), f.shards.stopAt[i] > f.t.GrantedAt(i)
+	if state == protocol.Homed && f.t.GrantedAt(i) != f.t.Cluster().Index() || state == protocol.Moving && stops {
+		return // nothing changes for its owner
+	}
+	if state == protocol.Moving {
+		f.shards.stopAt[i] = f.t.ShardChangedAt(i)
 	}
 	if d := f.pending.shards[i]; d.outcome != shardStopped || !f.t.Owns(i, d.epoch) {
 		delete(f.pending.shards, i)
 	}
 	f.shards.told[i], f.shards.restarts[i] = false, noRestart
-	if f.t.State(i) == protocol.Unassigned || f.off.Calls && f.t.State(i) == protocol.Homed {
+	if state == protocol.Unassigned || f.off.Calls && state == protocol.Homed {
 		f.shards.setSince(i, 0)
 		return
 	}
 	f.shards.setSince(i, max(now, 1))
-	if f.t.State(i) == protocol.Homed {
+	if state == protocol.Homed {
 		if f.t.LastCause(i) == protocol.CauseEdited && f.startInterval() > 0 { // the scheduler has taken no token
 			f.shards.restarts[i] = restartWaits
 		}
@@ -114,6 +119,15 @@ func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 			d.grantedAt = now
 		}
 	}
+}
+
+// changedAt returns the revision that a shard's owner must have seen. A stop is never revoked, so a later change of
+// the target or the name does not count. A worker acknowledges a stop only once, and then waits for its renewal.
+func (f *Fleet) changedAt(i uint32) uint64 {
+	if f.t.State(i) == protocol.Moving && f.shards.stopAt[i] > f.t.GrantedAt(i) {
+		return f.shards.stopAt[i]
+	}
+	return f.t.ShardChangedAt(i)
 }
 
 // reviewShards compares the lists of a call with the worker's shards.
@@ -145,7 +159,7 @@ func (f *Fleet) discountWaits(now sharding.Instant, seen uint64, owned []uint32)
 	for _, i := range owned {
 		ended := x.listed[i] == running
 		if f.t.State(i) != protocol.Homed {
-			ended = x.listed[i] == unlisted && seen >= f.t.ShardChangedAt(i)
+			ended = x.listed[i] == unlisted && seen >= f.changedAt(i)
 		}
 		if x.since[i] != 0 && (ended || x.listed[i] == failed) {
 			earliest = min(earliest, x.since[i])
@@ -161,7 +175,7 @@ func (f *Fleet) discountWaits(now sharding.Instant, seen uint64, owned []uint32)
 func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call, seen uint64, i uint32) {
 	t, listed, since := f.t, f.shards.listed[i], f.shards.since[i]
 	state := t.State(i)
-	acknowledges := state != protocol.Homed && (seen >= t.ShardChangedAt(i) || f.off.Seen)
+	acknowledges := state != protocol.Homed && (seen >= f.changedAt(i) || f.off.Seen)
 	lost := state == protocol.Homed && seen >= t.ShardChangedAt(i) &&
 		(listed == unlisted || listed == busy && since == 0 && s.lapsed)
 	switch {
@@ -194,7 +208,7 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 		f.shards.setSince(i, max(now, 1))
 	case s.withheld && listed == unlisted && state == protocol.Homed:
 		f.shards.setSince(i, max(now, 1))
-	case seen < t.ShardChangedAt(i) && !f.shards.told[i]: // the reply to this call is the first that has the change
+	case seen < f.changedAt(i) && !f.shards.told[i]: // the reply to this call is the first that has the change
 		f.shards.setSince(i, max(now, 1))
 		f.shards.told[i] = true
 	case state == protocol.Homed && t.Prepares(t.Owner(i)):

@@ -213,11 +213,12 @@ func (t *Type) touch(i uint32) {
 	s.touched = append(s.touched, TypeShard{t.name, sharding.ShardID(i)})
 }
 
-// One entry can end a member, give up the moves to it, and have standbys take over. So the key of a decision is its
-// entry's index, with one of these bits for the latter two.
+// One entry can end a member, give up the moves to it, have standbys take over, and vacate numbers. So the key of a
+// decision is its entry's index, with one of these bits for the latter three.
 const (
 	keyAborted = 1 << 63
 	keyStandby = 1 << 62
+	keyEdited  = 1 << 61
 )
 
 // recordDecision keeps why a shard is as it is now. The shards of one entry share the decision; it goes with the last
@@ -229,6 +230,8 @@ func (t *Type) recordDecision(i uint32, d protocol.Decision, reason string) {
 		key |= keyAborted
 	case protocol.CauseStandby:
 		key |= keyStandby
+	case protocol.CauseEdited:
+		key |= keyEdited
 	}
 	if old := t.decided[i]; old != key {
 		if o := t.decisions[old]; o != nil {

@@ -118,7 +118,7 @@ func (s *State) Explain(t sharding.TypeName, id sharding.ShardID) (Explanation, 
 		return Explanation{}, false
 	}
 	ts, i := s.Type(t), uint32(id)
-	index := ts.decided[i] &^ (keyAborted | keyStandby)
+	index := ts.decided[i] &^ (keyAborted | keyStandby | keyEdited)
 	e := Explanation{Record: rec, Index: index, Reason: ts.reasons[i], Pin: ts.pins[i]}
 	if d := ts.decisions[ts.decided[i]]; d != nil {
 		e.Decision = d.Decision

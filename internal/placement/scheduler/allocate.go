@@ -140,13 +140,12 @@ func (a *allocator) warnNoCandidates(shards int) {
 	if v.Now() < a.warnNoCandidatesAt || a.hosts.gatherUntil > 0 || v.Registering() || a.hosts.settlesBy(never) {
 		return
 	}
-	owner := "node"
 	a.warnNoCandidatesAt = v.nextInterval()
 	if v.Fleet != nil { // it may have none for a long time
-		owner, a.warnNoCandidatesAt = "worker", v.Now().Add(warnDeclinedEvery)
+		a.warnNoCandidatesAt = v.Now().Add(warnDeclinedEvery)
 	}
 	v.Note(Note{Kind: NoteNoCandidates, Warning: true, Count: shards, Text: fmt.Sprintf(
-		"%s of %s: no %s can be the owner: it must %s", Count(shards, "shard"), v.Name(), owner, v.Requirements())})
+		"%s of %s: no %s can be the owner: it must %s", Count(shards, "shard"), v.Name(), v.ownerNoun(), v.Requirements())})
 }
 
 // assignTo is assign for owners that the strategy had no part in.
@@ -179,7 +178,7 @@ func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 		})
 	}
 	open := 0
-	for _, cause := range []protocol.Cause{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership} {
+	for _, cause := range policies[Allocation].logged {
 		for homes := range slices.Chunk(byCause[cause], MovesPerEntry) {
 			open, a.moves.deciding, a.assignedAt = open+1, true, v.Now()
 			for _, h := range homes {

@@ -37,12 +37,12 @@ func (s *Scheduler) Explain(i uint32) string {
 	case !unallocated && (shard.Owner == 0 || s.view.Busy(i)):
 		return ""
 	case (unallocated || s.view.mustLeave(owner, i)) && s.hosts.gatherUntil != 0:
-		return "the nodes of the type are still joining"
+		return fmt.Sprintf("the %ss of the type are still joining", s.view.ownerNoun())
 	case unallocated && len(s.hosts.candidates) == 0:
-		return "no node can be its owner: it must " + s.view.Requirements()
+		return fmt.Sprintf("no %s can be its owner: it must %s", s.view.ownerNoun(), s.view.Requirements())
 	case s.view.mustLeave(owner, i) && len(s.hosts.candidates) == 0:
-		return fmt.Sprintf("it cannot leave node %s, because no other node can be its owner: it must %s",
-			owner.Member.Node, s.view.Requirements())
+		return fmt.Sprintf("it cannot leave %s %s, because no other %[1]s can be its owner: it must %[3]s",
+			s.view.ownerNoun(), owner.Member.Node, s.view.Requirements())
 	case ruled != "":
 		return ruled
 	case unallocated && s.view.Now() < s.allocator.pending[i].backoff && s.rules.of(i) != "":
@@ -107,6 +107,13 @@ func (s *Scheduler) LastRebalance(i uint32) (reason, deferred string) {
 			max(d.until.Sub(s.view.Now()), time.Second).Round(time.Second))
 	}
 	return s.budget.reason, deferred
+}
+
+func (v *View) ownerNoun() string {
+	if v.Fleet != nil {
+		return "worker"
+	}
+	return "node"
 }
 
 func (v *View) timeUntil(t sharding.Instant) time.Duration {

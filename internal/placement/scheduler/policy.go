@@ -122,7 +122,7 @@ func newPolicies() [numCauses]policy {
 		colocate          = causes{protocol.CauseColocate}
 		membership        = causes{protocol.CauseMembership}
 
-		unowned   = causes{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership}
+		unowned   = causes{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership, protocol.CausePut}
 		ownerLost = causes{
 			protocol.CauseStopped, protocol.CauseLapsed, protocol.CauseSuperseded, protocol.CauseTimeout,
 			protocol.CauseFailover, protocol.CauseFailed,

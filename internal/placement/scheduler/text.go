@@ -27,6 +27,7 @@ var clauses = map[protocol.Cause]string{
 	protocol.CausePrefer:     "the type prefers that node",
 	protocol.CauseColocate:   besideLeading,
 	protocol.CauseEdited:     "its name was edited",
+	protocol.CausePut:        "its name was put or resumed",
 	protocol.CauseRoom:       "a name that may run on fewer workers needs its place",
 	protocol.CauseSplit:      "the type is being resharded",
 	protocol.CauseOperator:   "an operator requested it",
