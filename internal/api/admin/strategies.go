@@ -21,7 +21,10 @@ import (
 )
 
 // strategyAPI translates between the HTTP types and those of package swap.
-type strategyAPI struct{ strategies *swap.Service }
+type strategyAPI struct {
+	strategies *swap.Service
+	shardMap   ShardMap
+}
 
 func (a *strategyAPI) register(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Strategies, httpapi.NoRequest(a.Strategies))
@@ -40,7 +43,7 @@ func (a *strategyAPI) Strategies(ctx context.Context) (spec.StrategiesView, erro
 	}
 	view := spec.StrategiesView{Strategies: []spec.StrategyView{}}
 	for _, s := range all {
-		view.Strategies = append(view.Strategies, strategyView(s))
+		view.Strategies = append(view.Strategies, a.view(s))
 	}
 	return view, nil
 }
@@ -57,17 +60,17 @@ func (a *strategyAPI) Swap(ctx context.Context, r httpapi.SwapRequest) (spec.Swa
 		Force:      r.Force,
 		Signatures: r.Signatures,
 	})
-	return spec.SwapView{StrategyView: strategyView(now), Warnings: odd}, err
+	return spec.SwapView{StrategyView: a.view(now), Warnings: odd}, err
 }
 
 func (a *strategyAPI) Promote(ctx context.Context, r spec.ChangeBody) (spec.SwapView, error) {
 	now, warnings, err := a.strategies.Promote(ctx, selectionOf(r))
-	return spec.SwapView{StrategyView: strategyView(now), Warnings: warnings}, err
+	return spec.SwapView{StrategyView: a.view(now), Warnings: warnings}, err
 }
 
 func (a *strategyAPI) Rollback(ctx context.Context, r spec.ChangeBody) (spec.StrategyView, error) {
 	now, err := a.strategies.Rollback(ctx, selectionOf(r))
-	return strategyView(now), err
+	return a.view(now), err
 }
 
 func selectionOf(r spec.ChangeBody) swap.Selection {
@@ -76,7 +79,21 @@ func selectionOf(r spec.ChangeBody) swap.Selection {
 
 func (a *strategyAPI) EndShadow(ctx context.Context, t sharding.TypeName) (spec.StrategyView, error) {
 	now, err := a.strategies.EndShadow(ctx, t)
-	return strategyView(now), err
+	return a.view(now), err
+}
+
+// view is strategyView with the names of the shards in a shadow's comparison.
+func (a *strategyAPI) view(s swap.Status) spec.StrategyView {
+	v := strategyView(s)
+	if v.Shadow == nil || v.Shadow.Last == nil {
+		return v
+	}
+	for _, moves := range [...][]spec.MoveView{v.Shadow.Last.Active, v.Shadow.Last.Shadow} {
+		for k := range moves {
+			moves[k].Name = a.shardMap.Record(s.Type, moves[k].Shard).Name
+		}
+	}
+	return v
 }
 
 // strategyView converts the status of a type's strategy for HTTP.

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"encoding/json"
+	"fmt"
 	"math"
 	"testing"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/internal/simulator/judge"
 	"github.com/droverhq/drover/internal/strategy/swap"
+	"github.com/droverhq/drover/sharding"
 )
 
 // Who looks at a strategy sees the configuration that it runs with, as it would be given to a swap.
@@ -48,4 +51,18 @@ func TestViewKnowsTheStates(t *testing.T) {
 func TestAGoalIsNotCurrentWhileCallsFail(t *testing.T) {
 	s := swap.Status{Goal: &judge.Report{Measure: "shards"}, Findings: []finding.Finding{{Name: finding.FailedCall}}}
 	assert.Regexp(t, "^unknown while calls fail; 0s ago: no node", strategyView(s).Goal.Summary)
+}
+
+type namedMap struct{ ShardMap }
+
+func (namedMap) Record(t sharding.TypeName, id sharding.ShardID) protocol.ShardRecord {
+	return protocol.ShardRecord{Name: fmt.Sprint(t, "-", id)}
+}
+
+func TestComparisonHasTheNamesOfShards(t *testing.T) {
+	t.Parallel()
+	s := swap.Status{Type: "camera"}
+	require.NoError(t, json.Unmarshal([]byte(`{"Shadow":{"Last":{"Moves":[[{"Shard":3}],[{"Shard":7}]]}}}`), &s))
+	last := (&strategyAPI{shardMap: namedMap{}}).view(s).Shadow.Last
+	assert.Equal(t, []string{"camera-3", "camera-7"}, []string{last.Active[0].Name, last.Shadow[0].Name})
 }

@@ -203,7 +203,7 @@ type ExplainView struct {
 	// MinReplicas is the minimum that the shard enforces. It is 0 if none is recorded, which means 1.
 	MinReplicas int `json:"minReplicas,omitempty"`
 	// Cause is explained in docs/reference/http.md. It is empty where nothing was decided yet.
-	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer,colocate,failover,failed,edited,room"`
+	Cause protocol.Cause `json:"cause" oneOf:",contact,eager,membership,drain,rebalance,operator,stopped,lapsed,superseded,timeout,store,standby,aborted,health,split,prefer,colocate,failover,failed,edited,put,room"`
 	// Source names what has moved the shard last: see docs/reference/http.md. It is empty after an aborted move.
 	Source string `json:"source,omitempty"`
 	// Reason is in the strategy's own words.

@@ -295,7 +295,8 @@ type StandbyDifferenceView struct {
 // MoveView is a move that a strategy asks for.
 type MoveView struct {
 	Shard  sharding.ShardID `json:"shard"`
-	From   sharding.NodeID  `json:"from"` // empty: it has no home
-	To     sharding.NodeID  `json:"to"`   // empty: it names none
+	Name   string           `json:"name,omitempty"` // that a named shard has now
+	From   sharding.NodeID  `json:"from"`           // empty: it has no home
+	To     sharding.NodeID  `json:"to"`             // empty: it names none
 	Reason string           `json:"reason"`
 }

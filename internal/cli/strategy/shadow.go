@@ -371,8 +371,9 @@ func differenceText(b *strings.Builder, d *spec.DifferenceView) {
 
 func ownerDifferenceText(b *strings.Builder, d *spec.DifferenceView, unmoved, nowhere string) {
 	type row struct {
-		from sharding.NodeID
-		to   [2]string
+		shard string
+		from  sharding.NodeID
+		to    [2]string
 	}
 	rows := map[sharding.ShardID]*row{}
 	var order []sharding.ShardID
@@ -380,7 +381,7 @@ func ownerDifferenceText(b *strings.Builder, d *spec.DifferenceView, unmoved, no
 		for _, m := range moves {
 			r := rows[m.Shard]
 			if r == nil {
-				r = &row{from: m.From, to: [2]string{unmoved, unmoved}}
+				r = &row{shard: cmp.Or(m.Name, fmt.Sprint(m.Shard)), from: m.From, to: [2]string{unmoved, unmoved}}
 				rows[m.Shard] = r
 				order = append(order, m.Shard)
 			}
@@ -392,7 +393,7 @@ func ownerDifferenceText(b *strings.Builder, d *spec.DifferenceView, unmoved, no
 		write("SHARD", "FROM", "ACTIVE", "SHADOW")
 		for _, s := range order[:min(len(order), mostRows)] {
 			r := rows[s]
-			write(fmt.Sprint(s), command.OrDash(string(r.from)), r.to[0], r.to[1])
+			write(r.shard, command.OrDash(string(r.from)), r.to[0], r.to[1])
 		}
 	})
 	if more := len(order) - mostRows; more > 0 {
