@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httputil"
 	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +15,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/keyrule"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/net/forward"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -31,12 +29,9 @@ const (
 	maxBackoff = 200 * time.Millisecond
 )
 
-// unescaped matches what a path must not contain. Given any of it, net/url decodes all other escapes, such as %2F.
-var unescaped = regexp.MustCompile(`[^\w.~!$&'()*+,;=:@\[\]%/-]+`)
-
 // serveClient handles a request on the public listener.
 func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
-	r.URL.RawPath = unescaped.ReplaceAllStringFunc(r.URL.RawPath, url.PathEscape)
+	forward.EscapePath(r.URL)
 	id, err := p.rule.Key(r)
 	switch {
 	case clientOf(r).excess:
@@ -55,7 +50,7 @@ func (p *Proxy) serveClient(w http.ResponseWriter, r *http.Request) {
 			r.Header.Del("Upgrade") // another protocol, such as h2c, could carry requests for other keys
 		}
 		q := &request{proxy: p, w: w, in: r, id: id, fromClient: true, expects: r.Header.Get("Expect") != ""}
-		q.serve(rewriteClient, q.route, p.failClient)
+		q.serve(forward.RewriteClient, q.route, p.failClient)
 	}
 }
 
@@ -84,14 +79,6 @@ func (p *Proxy) failClient(w http.ResponseWriter, r *http.Request, err error) {
 		p.warn("a proxied request has failed", err)
 	}
 	p.refuse(w, f, f.Error())
-}
-
-// rewriteClient appends the client to X-Forwarded-For. The other forwarding headers of a load balancer stay.
-func rewriteClient(r *httputil.ProxyRequest) {
-	maps.DeleteFunc(r.Out.Header, func(name string, _ []string) bool { return keyrule.IsReserved(name) })
-	keepHeaders(r, "X-Forwarded-For")
-	r.SetXForwarded()
-	keepHeaders(r, "Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto")
 }
 
 // route sends a client's request to the server that has its key.

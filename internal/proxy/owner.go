@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/droverhq/drover/internal/net/forward"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -38,7 +39,7 @@ func (s *Server) servePeer(w http.ResponseWriter, r *http.Request) {
 }
 
 func rewritePeer(r *httputil.ProxyRequest) {
-	keepHeaders(r, "Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto")
+	forward.KeepHeaders(r, "Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto")
 }
 
 // sendToServer sends a request to this node's server. If it has a key, that must be active under the epoch.

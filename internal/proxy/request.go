@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/net/forward"
 )
 
 const (
 	// maxBufferedBody is the size up to which a body travels with its headers. A larger one waits for the owner's
 	// consent, which takes a round trip.
 	maxBufferedBody = 16 << 10
-	bufferSize      = 32 << 10
 )
 
 // request is a request that this node has received, from a client or from an entry node.
@@ -89,7 +89,7 @@ func (q *request) serve(
 	}
 	reverse := httputil.ReverseProxy{
 		Rewrite: rewrite, Transport: roundTripper(transport), ErrorHandler: fail,
-		ErrorLog: quiet, BufferPool: &buffers,
+		ErrorLog: quiet, BufferPool: forward.Buffers,
 		ModifyResponse: func(res *http.Response) error {
 			if res.StatusCode == http.StatusSwitchingProtocols {
 				return q.detach(res)
@@ -175,15 +175,6 @@ func (q *request) answerExpect(wanted bool) {
 	})
 }
 
-// keepHeaders restores headers that ReverseProxy has removed.
-func keepHeaders(r *httputil.ProxyRequest, names ...string) {
-	for _, name := range names {
-		if values, has := r.In.Header[name]; has {
-			r.Out.Header[name] = values
-		}
-	}
-}
-
 // requestBody can be sent in another attempt unless started is set.
 type requestBody struct {
 	buffered          []byte
@@ -251,7 +242,7 @@ func (u upload) Read(b []byte) (int, error) {
 // it reports a failure.
 func (u upload) readSource(b []byte) (int, error) {
 	var n int
-	own, done := buffers.Get(), make(chan error, 1)
+	own, done := forward.Buffers.Get(), make(chan error, 1)
 	go func() {
 		var err error
 		n, err = u.body.source.Read(own[:min(len(b), len(own))])
@@ -259,17 +250,9 @@ func (u upload) readSource(b []byte) (int, error) {
 	}()
 	select {
 	case err := <-done:
-		defer buffers.Put(own)
+		defer forward.Buffers.Put(own)
 		return copy(b, own[:n]), err
 	case <-u.hop.ctx.Done():
 		return 0, errNoResponse
 	}
 }
-
-// bufferPool implements httputil.BufferPool.
-type bufferPool struct{ pool sync.Pool }
-
-var buffers = bufferPool{sync.Pool{New: func() any { return new([bufferSize]byte) }}}
-
-func (p *bufferPool) Get() []byte  { return p.pool.Get().(*[bufferSize]byte)[:] }
-func (p *bufferPool) Put(b []byte) { p.pool.Put((*[bufferSize]byte)(b)) }

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/droverhq/drover/internal/net/forward"
 )
 
 const (
@@ -160,8 +162,8 @@ func relay(read []byte, from net.Conn, pass func([]byte) error) (err error) {
 		if len(b) > 0 {
 			err = cmp.Or(pass(b), err)
 		}
-		if cap(b) == bufferSize {
-			buffers.Put(b[:bufferSize])
+		if cap(b) == forward.BufferSize {
+			forward.Buffers.Put(b[:forward.BufferSize])
 		}
 	}
 	return err
@@ -174,7 +176,7 @@ func bufferedReader(from net.Conn) func() ([]byte, error) {
 	return func() ([]byte, error) {
 		b := small
 		if filled {
-			b = buffers.Get()
+			b = forward.Buffers.Get()
 			_ = from.SetReadDeadline(time.Now().Add(borrowTimeout)) // it fails if it is closed
 		}
 		n, err := from.Read(b)

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"syscall"
+
+	"github.com/droverhq/drover/internal/net/forward"
 )
 
 // unbufferedReader returns a function that reads into a buffer of the pool, but holds none while it waits. The caller
@@ -25,7 +27,7 @@ func unbufferedReader(from net.Conn) func() ([]byte, error) {
 	}
 	var got []byte
 	tryRead := func(fd uintptr) (done bool) {
-		b, n := buffers.Get(), 0
+		b, n := forward.Buffers.Get(), 0
 		for err = syscall.EINTR; errors.Is(err, syscall.EINTR); {
 			n, err = syscall.Read(int(fd), b)
 		}
@@ -33,7 +35,7 @@ func unbufferedReader(from net.Conn) func() ([]byte, error) {
 			got = b[:n]
 			return true
 		}
-		buffers.Put(b)
+		forward.Buffers.Put(b)
 		if err == nil {
 			err = io.EOF
 		}

@@ -18,6 +18,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/net/forward"
 )
 
 const proxyEnv, backendEnv = "ROUTE_TEST_PROXY", "ROUTE_TEST_BACKEND"
@@ -104,7 +106,7 @@ func runProxy(b *testing.B, kind, backend string) {
 	bare := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: backend})
 	bare.Transport = &http.Transport{MaxIdleConnsPerHost: 1024, DisableCompression: true}
 	if kind == "pooled" {
-		bare.BufferPool = &buffers
+		bare.BufferPool = forward.Buffers
 	}
 	if kind == "router" {
 		go New(testConfig(b, backend)).Run(context.Background(), context.Background(), l, nil)

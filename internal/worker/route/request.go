@@ -5,18 +5,15 @@ import (
 	"context"
 	"errors"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
 	"net/http/httputil"
 	"net/url"
-	"regexp"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/droverhq/drover/internal/base/keyrule"
+	"github.com/droverhq/drover/internal/net/forward"
 )
 
 const (
@@ -30,11 +27,7 @@ const (
 	// says so after that. If none answers within nameTimeout, the router cannot tell.
 	nameDelay   = 200 * time.Millisecond
 	nameTimeout = 3 * time.Second
-	bufferSize  = 32 << 10
 )
-
-// unescaped matches what a path must not contain. Given any of it, net/url decodes all other escapes, such as %2F.
-var unescaped = regexp.MustCompile(`[^\w.~!$&'()*+,;=:@\[\]%/-]+`)
 
 // request is a client's request. It is the transport of its own ReverseProxy.
 type request struct {
@@ -55,9 +48,7 @@ type requestKey struct{}
 
 // ServeHTTP routes a client's request.
 func (r *Router) ServeHTTP(w http.ResponseWriter, in *http.Request) {
-	if in.URL.RawPath != "" {
-		in.URL.RawPath = unescaped.ReplaceAllStringFunc(in.URL.RawPath, url.PathEscape)
-	}
+	forward.EscapePath(in.URL)
 	key, err := r.cfg.Key.Key(in)
 	switch {
 	case in.Method == http.MethodConnect:
@@ -81,7 +72,7 @@ func (r *Router) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 		in.Body = io.NopCloser(in.Body) // from Go 1.27, ReverseProxy closes it, which waits for a client that pauses
 	}
 	proxy := httputil.ReverseProxy{
-		Rewrite: q.rewrite, Transport: q, ErrorHandler: q.fail, ErrorLog: quiet, BufferPool: &buffers,
+		Rewrite: q.rewrite, Transport: q, ErrorHandler: q.fail, ErrorLog: quiet, BufferPool: forward.Buffers,
 	}
 	proxy.ServeHTTP(w, in)
 }
@@ -108,19 +99,8 @@ func (q *request) readBody() (err error) {
 	return err
 }
 
-// rewrite appends the client to X-Forwarded-For. The other forwarding headers of a load balancer stay.
 func (q *request) rewrite(r *httputil.ProxyRequest) {
-	keep := func(names ...string) {
-		for _, name := range names {
-			if values, has := r.In.Header[name]; has {
-				r.Out.Header[name] = values
-			}
-		}
-	}
-	maps.DeleteFunc(r.Out.Header, func(name string, _ []string) bool { return keyrule.IsReserved(name) })
-	keep("X-Forwarded-For")
-	r.SetXForwarded()
-	keep("Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto")
+	forward.RewriteClient(r)
 	delete(r.Out.Header, "Expect") // net/http answers it when the body is read
 	r.Out.URL.Scheme = "http"
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops the parameters that it cannot parse
@@ -244,11 +224,3 @@ func (q *request) fail(w http.ResponseWriter, out *http.Request, err error) {
 	f, _ := errors.AsType[failure](err)
 	q.router.refuse(w, f, f.Error())
 }
-
-// bufferPool implements httputil.BufferPool.
-type bufferPool struct{ pool sync.Pool }
-
-var buffers = bufferPool{sync.Pool{New: func() any { return new([bufferSize]byte) }}}
-
-func (p *bufferPool) Get() []byte  { return p.pool.Get().(*[bufferSize]byte)[:] }
-func (p *bufferPool) Put(b []byte) { p.pool.Put((*[bufferSize]byte)(b)) }
