@@ -229,6 +229,7 @@ func (w *world) awaitsWorkers() bool {
 	w.ask(coordinator.SetRule{Body: protocol.SetRule{Type: workerType, Rule: protocol.RuleRequire}}, nil)
 	for _, k := range x.all {
 		w.ask(coordinator.DrainType{Node: k.member.Node, Type: workerType}, nil)
+		k.post(0, holder.HealthChecked{}) // a pause may have put the recovery before the fault
 	}
 	held, waiting, want := 0, 0, len(x.owners)
 	for _, k := range x.all {
