@@ -543,3 +543,9 @@ func TestWorkerThatLeavesWhileQueuedNeverJoins(t *testing.T) {
 	assert.True(t, r.registered(r.workers[198]))
 	assert.False(t, r.registered(last))
 }
+
+func TestExplanationWhenAllWorkersAreFull(t *testing.T) {
+	r := newWorkerRig(t, 2, func(s *protocol.WorkerSettings) { s.MaxShards = 1 })
+	r.establish(1)
+	assert.Contains(t, r.m.Obstacles("t", 0).Blocked+r.m.Obstacles("t", 1).Blocked, "worker.max_shards")
+}

@@ -33,7 +33,8 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 	f.noteAhead(now, c)
 	if c.State != "" && f.pending.joining[who] { // it would be registered after its end, and seem to die young
 		delete(f.pending.joining, who)
-		f.pending.joined = slices.DeleteFunc(f.pending.joined, func(w protocol.JoinedWorker) bool { return w.Member == who })
+		isIt := func(w protocol.JoinedWorker) bool { return w.Member == who }
+		f.pending.joined = slices.DeleteFunc(f.pending.joined, isIt)
 	}
 	n, s := f.sessionOf(who)
 	switch {

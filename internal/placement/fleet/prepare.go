@@ -44,8 +44,8 @@ func (f *Fleet) followPreparation(now sharding.Instant, i uint32) {
 	case !f.t.IsCopying(i):
 		delete(f.shards.preparations, i)
 	case p == nil || p.target != f.t.Target(i):
-		n := f.t.Target(i)
-		f.shards.preparations[i] = &preparation{target: n, severity: f.t.Node(n).Severity, since: now, begin: f.off.Calls}
+		n := f.t.Node(f.t.Target(i))
+		f.shards.preparations[i] = &preparation{target: n.Slot, severity: n.Severity, since: now, begin: f.off.Calls}
 		f.pending.preparations = f.pending.preparations || f.off.Calls
 	}
 }

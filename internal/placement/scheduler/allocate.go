@@ -145,7 +145,8 @@ func (a *allocator) warnNoCandidates(shards int) {
 		a.warnNoCandidatesAt = v.Now().Add(warnDeclinedEvery)
 	}
 	v.Note(Note{Kind: NoteNoCandidates, Warning: true, Count: shards, Text: fmt.Sprintf(
-		"%s of %s: no %s can be the owner: it must %s", Count(shards, "shard"), v.Name(), v.ownerNoun(), v.Requirements())})
+		"%s of %s: no %s can be the owner: it must %s", Count(shards, "shard"), v.Name(), v.ownerNoun(),
+		v.Requirements())})
 }
 
 // assignTo is assign for owners that the strategy had no part in.

@@ -54,6 +54,8 @@ func (s *Scheduler) Explain(i uint32) string {
 		return "it keeps failing, and is tried again in " + s.view.timeUntil(s.allocator.pending[i].backoff).String()
 	case unallocated && s.starts.available() == 0:
 		return "it waits for its turn, because of worker.start_rate"
+	case unallocated && !s.hosts.anyCapacity():
+		return "all available workers are at worker.max_shards: start another, or raise it"
 	case unallocated && !requested:
 		return "it gets an owner with its first message"
 	case unallocated || s.view.mustLeave(owner, i):

@@ -48,7 +48,7 @@ func (t *typeMap) applyWorkers(d protocol.TypeDelta, out *WorkersChanged) {
 		if r.State != protocol.Homed || old.Epoch != r.Epoch {
 			wake(old.Owner, r.Owner)
 		}
-		if old.Target != r.Target {
+		if old.Target != r.Target || old.Epoch != r.Epoch { // a preparation is known by the epoch
 			wake(old.Target, r.Target)
 		}
 		t.records.set(uint32(r.Shard), r)

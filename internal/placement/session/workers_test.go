@@ -51,3 +51,22 @@ func TestSessionFollowsWorkers(t *testing.T) {
 	assert.Empty(t, workers)
 	assert.True(t, isWorkerType)
 }
+
+// One update may span a handoff and the next plan. The target then has to prepare the shard again.
+func TestNewEpochWakesTheSameTarget(t *testing.T) {
+	target := sharding.Member{Node: "b", Incarnation: sharding.Incarnation{2}}
+	s := New(Config{})
+	for k, workers := range [][]protocol.WorkerRecord{{{Member: target}}, nil} {
+		record := protocol.ShardRecord{State: protocol.Homed, Epoch: sharding.Epoch(k + 1), Target: target}
+		s.out = nil
+		s.mapUpdated(&protocol.ShardMapUpdate{
+			From: s.revision, To: sharding.Revision{Index: uint64(k + 1)}, Full: k == 0,
+			Types: []protocol.TypeDelta{{
+				Type: "t", NumShards: 1, Workers: &protocol.WorkerDelta{Changed: workers},
+				Shards: []protocol.ShardRecord{record},
+			}},
+		})
+	}
+	require.IsType(t, WorkersChanged{}, s.out[0])
+	assert.Contains(t, s.out[0].(WorkersChanged).Changed, target.Incarnation)
+}
