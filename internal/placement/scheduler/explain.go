@@ -37,12 +37,12 @@ func (s *Scheduler) Explain(i uint32) string {
 	case !unallocated && (shard.Owner == 0 || s.view.Busy(i)):
 		return ""
 	case (unallocated || s.view.mustLeave(owner, i)) && s.hosts.gatherUntil != 0:
-		return "the nodes of the type are still joining"
+		return fmt.Sprintf("the %ss of the type are still joining", s.view.ownerNoun())
 	case unallocated && len(s.hosts.candidates) == 0:
-		return "no node can be its owner: it must " + s.view.Requirements()
+		return fmt.Sprintf("no %s can be its owner: it must %s", s.view.ownerNoun(), s.view.Requirements())
 	case s.view.mustLeave(owner, i) && len(s.hosts.candidates) == 0:
-		return fmt.Sprintf("it cannot leave node %s, because no other node can be its owner: it must %s",
-			owner.Member.Node, s.view.Requirements())
+		return fmt.Sprintf("it cannot leave %s %s, because no other %[1]s can be its owner: it must %[3]s",
+			s.view.ownerNoun(), owner.Member.Node, s.view.Requirements())
 	case ruled != "":
 		return ruled
 	case unallocated && s.view.Now() < s.allocator.pending[i].backoff && s.rules.of(i) != "":
@@ -54,6 +54,8 @@ func (s *Scheduler) Explain(i uint32) string {
 		return "it keeps failing, and is tried again in " + s.view.timeUntil(s.allocator.pending[i].backoff).String()
 	case unallocated && s.starts.available() == 0:
 		return "it waits for its turn, because of worker.start_rate"
+	case unallocated && !s.hosts.anyCapacity():
+		return "all available workers are at worker.max_shards: start another, or raise it"
 	case unallocated && !requested:
 		return "it gets an owner with its first message"
 	case unallocated || s.view.mustLeave(owner, i):
@@ -107,6 +109,13 @@ func (s *Scheduler) LastRebalance(i uint32) (reason, deferred string) {
 			max(d.until.Sub(s.view.Now()), time.Second).Round(time.Second))
 	}
 	return s.budget.reason, deferred
+}
+
+func (v *View) ownerNoun() string {
+	if v.Fleet != nil {
+		return "worker"
+	}
+	return "node"
 }
 
 func (v *View) timeUntil(t sharding.Instant) time.Duration {
