@@ -105,7 +105,7 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 // unplaceable counts the shards whose rules permit neither a candidate nor an owner that is up. A goal considers only
 // the candidates, from which prefer or health may have removed a node that the leader uses all the same.
 func unplaceable(d Declared, in *pluginapi.Snapshot) (shards int) {
-	offered := map[uint64]bool{}          // by the rules of a shard
+	offered := map[uint64]bool{} // by the rules of a shard
 	for shard, owner := range in.Owners {
 		rules := d.rulesOf(uint32(shard))
 		if _, known := offered[rules]; !known {
