@@ -3,6 +3,7 @@ package route
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ type conn struct {
 	idleTimeout   time.Duration
 	read, written atomic.Int64
 	timedOut      atomic.Bool
+	upload        atomic.Pointer[io.PipeReader] // the streamed body of its latest request, which Close interrupts
 
 	// Only sweep uses these.
 	transferred int64
@@ -59,6 +61,9 @@ func (c *conn) Close() error {
 	c.set.mu.Lock()
 	delete(c.set.open, c)
 	c.set.mu.Unlock()
+	if upload := c.upload.Load(); upload != nil {
+		upload.Close()
+	}
 	return c.Conn.Close()
 }
 

@@ -27,6 +27,8 @@ const (
 	// says so after that. If none answers within nameTimeout, the router cannot tell.
 	nameDelay   = 200 * time.Millisecond
 	nameTimeout = 3 * time.Second
+	// flushDelay is how long a part of a response of known length waits for the rest. Other responses do not wait.
+	flushDelay = 10 * time.Millisecond
 )
 
 // request is a client's request. It is the transport of its own ReverseProxy.
@@ -38,7 +40,8 @@ type request struct {
 
 	buffered []byte // the body, or its start if it is streamed
 	streamed bool
-	reserved int64 // of Router.bodies
+	reserved int64          // of Router.bodies
+	upload   *io.PipeReader // a streamed body, once it is being sent
 
 	conn    *conn // of the current attempt, or nil
 	written int64 // to conn before that attempt
@@ -73,6 +76,7 @@ func (r *Router) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 	}
 	proxy := httputil.ReverseProxy{
 		Rewrite: q.rewrite, Transport: q, ErrorHandler: q.fail, ErrorLog: quiet, BufferPool: forward.Buffers,
+		FlushInterval: flushDelay,
 	}
 	proxy.ServeHTTP(w, in)
 }
@@ -102,6 +106,7 @@ func (q *request) readBody() (err error) {
 func (q *request) rewrite(r *httputil.ProxyRequest) {
 	forward.RewriteClient(r)
 	delete(r.Out.Header, "Expect") // net/http answers it when the body is read
+	r.Out.Trailer = nil            // it could have the key's header, or a reserved one
 	r.Out.URL.Scheme = "http"
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops the parameters that it cannot parse
 	if q.key != "" {
@@ -111,7 +116,11 @@ func (q *request) rewrite(r *httputil.ProxyRequest) {
 
 // RoundTrip returns the response of the key's server.
 func (q *request) RoundTrip(out *http.Request) (*http.Response, error) {
-	httptrace.ContextClientTrace(out.Context()).GotConn = q.gotConn // ReverseProxy has made the trace for this request
+	trace := httptrace.ContextClientTrace(out.Context()) // ReverseProxy has made it for this request
+	trace.GotConn = q.gotConn
+	if !q.in.ProtoAtLeast(1, 1) { // the client would take an interim response for the final one
+		trace.Got1xxResponse = nil
+	}
 	res, err := q.route(out.WithContext(context.WithValue(out.Context(), requestKey{}, q)))
 	if q.streamed { // the server may go on reading while it responds, or never read the rest
 		_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
@@ -178,9 +187,10 @@ func (q *request) send(out *http.Request, to target) (*http.Response, error) {
 	}
 	switch {
 	case q.streamed:
-		out.Body = io.NopCloser(io.MultiReader(bytes.NewReader(q.buffered), out.Body))
+		q.upload = interruptible(io.MultiReader(bytes.NewReader(q.buffered), out.Body))
+		out.Body = q.upload
 	case out.Body != nil:
-		out.Body, out.Trailer = io.NopCloser(bytes.NewReader(q.buffered)), q.in.Trailer
+		out.Body = io.NopCloser(bytes.NewReader(q.buffered))
 	}
 	res, err := q.router.transport.RoundTrip(out)
 	switch {
@@ -200,9 +210,21 @@ func (q *request) send(out *http.Request, to target) (*http.Response, error) {
 	return nil, errInterrupted
 }
 
+// interruptible returns a reader whose Close ends a pending Read. Transport reports a broken connection only after its
+// read of the body has returned, which a client that pauses would delay.
+func interruptible(body io.Reader) *io.PipeReader {
+	r, w := io.Pipe()
+	go func() {
+		_, err := io.Copy(w, body)
+		w.CloseWithError(err)
+	}()
+	return r
+}
+
 func (q *request) gotConn(info httptrace.GotConnInfo) {
 	q.conn = info.Conn.(*conn)
 	q.written = q.conn.written.Load()
+	q.conn.upload.Store(q.upload)
 }
 
 // wasWritten reports whether any byte of the current attempt has left the router.

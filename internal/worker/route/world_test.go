@@ -94,7 +94,7 @@ func inWorld(t *testing.T, test func(*world)) {
 		running.Go(func() { w.ended <- w.router.Run(leave, t.Context(), clients, status) })
 		t.Cleanup(func() {
 			running.Wait()
-			bubble.Sleep(responseGrace)
+			bubble.Sleep(time.Second) // net/http waits before it closes a connection with an unread request
 		})
 		test(w)
 	})

@@ -1,0 +1,94 @@
+package route
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/api/spec"
+)
+
+// exchange sends a request as text, which may be incomplete, and returns the first response.
+func (w *world) exchange(request string) *http.Response {
+	w.Helper()
+	c, err := w.dial(w.Context(), "", "router:80")
+	require.NoError(w, err)
+	w.Cleanup(func() { c.Close() })
+	go io.WriteString(c, request)
+	res, err := http.ReadResponse(bufio.NewReader(c), nil)
+	require.NoError(w, err)
+	return res
+}
+
+func TestResponseOfKnownLengthStreams(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.serve("a:1", func(rw http.ResponseWriter, r *http.Request) {
+			rw.Header().Set("Content-Length", "10")
+			io.WriteString(rw, "first")
+			rw.(http.Flusher).Flush()
+			<-r.Context().Done()
+		})
+		w.own(onA)
+		began := time.Now()
+		_, err := io.ReadFull(w.exchange("GET /k/x HTTP/1.1\r\nHost: h\r\n\r\n").Body, make([]byte, len("first")))
+		assert.NoError(w, err)
+		assert.Less(w, time.Since(began), 100*time.Millisecond)
+	})
+}
+
+func TestInterimResponsesNeedHTTP11(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.serve("a:1", func(rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(http.StatusEarlyHints) })
+		w.own(onA)
+		assert.Equal(w, 200, w.exchange("GET /k/x HTTP/1.0\r\n\r\n").StatusCode)
+		assert.Equal(w, 103, w.exchange("GET /k/x HTTP/1.1\r\nHost: h\r\n\r\n").StatusCode)
+	})
+}
+
+func TestTrailersOfRequestsAreDropped(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.serve("a:1", func(_ http.ResponseWriter, r *http.Request) {
+			_, err := io.Copy(io.Discard, r.Body)
+			assert.NoError(w, err)
+			assert.Empty(w, r.Trailer)
+		})
+		w.own(onA)
+		for _, size := range []int{1, maxBody + 1} {
+			res := w.exchange(fmt.Sprintf("POST /k/x HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"+
+				"Trailer: Drover-Key\r\n\r\n%x\r\n%s\r\n0\r\nDrover-Key: y\r\n\r\n", size, strings.Repeat("x", size)))
+			assert.Equal(w, 200, res.StatusCode)
+		}
+	})
+}
+
+func TestClientThatPausesItsUploadLearnsOfAFailure(t *testing.T) {
+	for name, c := range map[string]struct {
+		event  func(*world, *http.Server)
+		status int
+		after  time.Duration
+	}{
+		"the server dies":  {func(_ *world, s *http.Server) { s.Close() }, 502, time.Second},
+		"the server hangs": {func(*world, *http.Server) {}, 504, time.Minute},
+		"its lease expires": {func(w *world, _ *http.Server) {
+			w.publish(spec.MapChangesView{Shards: []spec.ShardOwnerView{{Owner: onB}}, Addresses: []string{"b:1"}})
+		}, 502, time.Second + goneGrace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				server, began := w.echo("a:1"), time.Now()
+				w.own(onA)
+				time.AfterFunc(time.Second, func() { c.event(w, server) })
+				res := w.exchange("POST /k/x HTTP/1.1\r\nHost: h\r\nContent-Length: 9000000\r\n\r\nstart")
+				assert.Equal(w, c.status, res.StatusCode)
+				assert.InDelta(w, c.after.Seconds(), time.Since(began).Seconds(), 1)
+			})
+		})
+	}
+}
