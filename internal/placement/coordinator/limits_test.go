@@ -139,8 +139,8 @@ func TestOperatorsObeyAHardLimit(t *testing.T) {
 	assert.Contains(t, refusal.Err, `hard Limit "memory"`, "the first move is on its way into the log")
 	r.commit(proposed)
 	assert.Equal(t, CodeRefused, r.ask(move("w3")).Code, "and now in progress")
-	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w3")[0]), "w1", ""}).Code)
-	assert.Empty(t, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w1")[0]), "w1", ""}).Err, "it is there already")
+	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w3")[0]), "w1", "", false}).Code)
+	assert.Empty(t, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w1")[0]), "w1", "", false}).Err, "it is there already")
 }
 
 func TestPinnedShardsWaitForRoom(t *testing.T) {
@@ -148,7 +148,7 @@ func TestPinnedShardsWaitForRoom(t *testing.T) {
 	r.named["w3"].hangs = true // so the pins are still to be followed after the swap
 	for _, shard := range r.shardsOn("w3") {
 		require.Empty(t, r.ask(MoveShard{"t", sharding.ShardID(shard), "w2", ""}).Err)
-		require.Empty(t, r.ask(PinShard{"t", sharding.ShardID(shard), "w1", ""}).Err)
+		require.Empty(t, r.ask(PinShard{"t", sharding.ShardID(shard), "w1", "", false}).Err)
 	}
 	r.swap("five")
 	r.named["w3"].silent = true

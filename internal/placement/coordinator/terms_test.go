@@ -272,17 +272,17 @@ func TestPreferDoesNotHidePermittedWorkers(t *testing.T) {
 
 func TestOperatorCannotBreakRequire(t *testing.T) {
 	r := newRuledRig(t, "e1", "us")
-	for _, q := range []Request{MoveShard{"t", 0, "us", ""}, PinShard{"t", 1, "us", ""}} {
+	for _, q := range []Request{MoveShard{"t", 0, "us", ""}, PinShard{"t", 1, "us", "", false}} {
 		a := r.ask(q)
 		assert.Equal(t, CodeRefused, a.Code)
 		assert.Contains(t, a.Err, "Require 1")
 	}
-	assert.Empty(t, r.ask(PinShard{"t", 2, "us", ""}).Err)
+	assert.Empty(t, r.ask(PinShard{"t", 2, "us", "", false}).Err)
 
 	// A request must not follow a swap into the log unchecked.
 	r.swap("leastshard")
 	swap := r.step(Requested{ID: 1, Request: SwapStrategy{Type: "t", Spec: specOf("eu")}})
-	assert.Empty(t, of[Propose](r.step(Requested{ID: 2, Request: PinShard{"t", 0, "us", ""}})))
+	assert.Empty(t, of[Propose](r.step(Requested{ID: 2, Request: PinShard{"t", 0, "us", "", false}})))
 	answers := of[Answer](r.answer(r.commit(swap)))
 	require.Len(t, answers, 2)
 	assert.Equal(t, CodeRefused, answers[1].Code)
@@ -291,8 +291,8 @@ func TestOperatorCannotBreakRequire(t *testing.T) {
 func TestPolicyLiftsAForbiddenPin(t *testing.T) {
 	r := newRuledRig(t, "e1", "us")
 	r.swap("leastshard")
-	require.Empty(t, r.ask(PinShard{"t", 0, "us", ""}).Err)
-	require.Empty(t, r.ask(PinShard{"t", 2, "us", ""}).Err)
+	require.Empty(t, r.ask(PinShard{"t", 0, "us", "", false}).Err)
+	require.Empty(t, r.ask(PinShard{"t", 2, "us", "", false}).Err)
 	r.run(workerLease)
 	r.swap("eu")
 	assert.Contains(t, r.m.Obstacles("t", 0).Violation, "Require 1 forbids")
@@ -320,7 +320,7 @@ func TestRequireOutranksColocation(t *testing.T) {
 		g.readTerms()
 		g.follower.Strategy = specOf("eu")
 	}, "us", "ea")
-	require.Empty(t, g.ask(PinShard{"t", 0, "us", ""}).Err)
+	require.Empty(t, g.ask(PinShard{"t", 0, "us", "", false}).Err)
 	g.settle()
 	owners := g.m.state.Shards("f")
 	assert.Equal(t, []sharding.NodeID{"ea", "ea", "us"},
@@ -439,7 +439,7 @@ func TestALoggedRequireOutranksTheLabel(t *testing.T) {
 	r.answer(cmds)
 	r.failOver()
 	r.run(workerLease)
-	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", 0, "us", ""}).Code)
+	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", 0, "us", "", false}).Code)
 }
 
 func TestProbesThatTimeOutEndInAFinding(t *testing.T) {
@@ -588,7 +588,7 @@ func TestAPolicyWorksWithoutTheWorkerForWhichItTraps(t *testing.T) {
 	r.add("e2")
 	for _, shard := range []sharding.ShardID{0, 1, 5} {
 		r.run(2 * workerLease)
-		require.Empty(t, r.ask(PinShard{"t", shard, "e2", ""}).Err)
+		require.Empty(t, r.ask(PinShard{"t", shard, "e2", "", false}).Err)
 	}
 	r.run(workerLease)
 	r.modules.traps = "e2"
