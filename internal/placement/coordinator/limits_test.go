@@ -140,7 +140,8 @@ func TestOperatorsObeyAHardLimit(t *testing.T) {
 	r.commit(proposed)
 	assert.Equal(t, CodeRefused, r.ask(move("w3")).Code, "and now in progress")
 	assert.Equal(t, CodeRefused, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w3")[0]), "w1", "", false}).Code)
-	assert.Empty(t, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w1")[0]), "w1", "", false}).Err, "it is there already")
+	assert.Empty(t, r.ask(PinShard{"t", sharding.ShardID(r.shardsOn("w1")[0]), "w1", "", false}).Err,
+		"it is there already")
 }
 
 func TestPinnedShardsWaitForRoom(t *testing.T) {

@@ -497,3 +497,35 @@ func TestNoteHasTheNameOfANumberThatItsEntryVacates(t *testing.T) {
 	out = append(out, r.step(WorkersCalled{ID: 2, Type: "t", Calls: []workerapi.Call{w.call}})...)
 	assert.Contains(t, fmt.Sprint(of[Note](r.commit(out))), `has failed: "a"}`)
 }
+
+func TestBadNamesMakeNoWorkerUnhealthy(t *testing.T) {
+	for name, bad := range map[string][]protocol.NamedShard{
+		"one with a single permitted worker": items("bad", 1, "zone=eu"),
+		"several":                            items("bad", 12, ""),
+	} {
+		r := newNamedRig(t, nil, "eu", "us", "us")
+		r.put(items("good", 6, "")...)
+		r.run(2 * time.Minute)
+		for _, w := range r.workers {
+			w.fails = func(i uint32) bool { return i >= 6 }
+		}
+		before := r.byName()
+		for _, it := range bad {
+			r.put(it)
+			r.run(3 * time.Second)
+		}
+		r.run(5 * time.Minute)
+		for good, now := range r.byName() {
+			assert.Equal(t, before[good].Grant, now.Grant, name)
+		}
+	}
+}
+
+func TestWorkerOnWhichSoundNamesFailIsUnhealthy(t *testing.T) {
+	r := newNamedRig(t, nil, "us", "us", "us")
+	r.put(items("n", 30, "")...)
+	r.run(2 * time.Minute)
+	r.workers[0].fails = func(uint32) bool { return true }
+	slot, _ := r.m.state.Registered(r.workers[0].call.Member("t"))
+	assert.Less(t, r.until(func() bool { return len(r.m.state.ConditionsAt(slot)) > 0 }), workerLease)
+}

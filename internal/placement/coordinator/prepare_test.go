@@ -212,3 +212,32 @@ func TestAbortedPreparationsAreNotRepeatedAtOnce(t *testing.T) {
 		assert.Less(t, len(r.notes), 30, name)
 	}
 }
+
+func TestPinEndsThePreparationOfAnotherWorker(t *testing.T) {
+	for _, pin := range []sharding.NodeID{"w0001", "w0003"} {
+		r, _, target := newPreparingRig(t)
+		r.addPreparing()
+		r.run(workerLease + time.Second)
+		require.Empty(t, r.ask(PinShard{Type: "t", Node: pin}).Err)
+		r.run(time.Minute)
+		assert.Equal(t, pin, r.record(0).Owner.Node)
+		assert.Zero(t, target.starts)
+	}
+}
+
+func TestNameThatCannotBePreparedRestartsNoOther(t *testing.T) {
+	r := newNamedRig(t, nil, "eu")
+	r.put(protocol.NamedShard{Name: "bad", Require: "zone=eu"})
+	r.ask(PinShard{Type: "t", Name: "bad", Node: "w0001"})
+	target := r.addPreparing()
+	target.call.Zone, target.loadTime = "eu", 0
+	r.addIn("us")
+	r.put(items("good", 5, "")...)
+	r.run(2 * time.Minute)
+	require.NotZero(t, target.shards())
+	target.loadFails = true
+	r.ask(PinShard{Type: "t", Name: "bad", Node: "w0002"})
+	starts := r.starts()
+	r.run(5 * time.Minute)
+	assert.Equal(t, starts, r.starts())
+}

@@ -2,11 +2,13 @@ package fleet
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"strconv"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
+	"github.com/droverhq/drover/sharding"
 )
 
 // descriptionOverhead is what a description needs besides its name and data.
@@ -18,6 +20,7 @@ func (f *Fleet) Grow() {
 	s.since, s.queued, s.told = metadata.Grown(s.since, n), metadata.Grown(s.queued, n), metadata.Grown(s.told, n)
 	s.listed, s.restarts = metadata.Grown(s.listed, n), metadata.Grown(s.restarts, n)
 	s.deaths, s.items, s.stopAt = metadata.Grown(s.deaths, n), metadata.Grown(s.items, n), metadata.Grown(s.stopAt, n)
+	s.ranAt = metadata.Grown(s.ranAt, n)
 	for name, levels := range s.metrics { // unordered: each is changed alone
 		s.metrics[name] = metadata.Grown(levels, n)
 	}
@@ -40,15 +43,23 @@ func (f *Fleet) followItem(i uint32) {
 	case old == it || old == nil:
 	case it == nil || it.Deleted || it.Name != old.Name:
 		delete(f.shards.failures, i)
+		f.shards.ranAt[i] = 0
 		f.shards.setDeaths(i, nil)
 		f.ForgetLoad(i)
 		f.loads.ForgetMetrics(f.t, i)
 	case !bytes.Equal(it.Data, old.Data):
 		delete(f.shards.failures, i)
+		f.shards.ranAt[i] = 0
 		if d := f.shards.deaths[i]; d != nil {
 			d.delay = 0
 		}
 	}
+}
+
+// mayHaveBadData reports whether a name has yet to run for failureWindow, since it last failed or got its data. Its
+// failure then says nothing about a worker. So the failures of one name never add up, even if it has only one worker.
+func (f *Fleet) mayHaveBadData(now sharding.Instant, i uint32) bool {
+	return f.t.Named() && now.Sub(cmp.Or(f.shards.ranAt[i], now)) <= failureWindow
 }
 
 // Describe adds the names and data of the grants that a call has not listed to its reply, within a budget of bytes. It

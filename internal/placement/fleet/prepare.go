@@ -24,6 +24,7 @@ import (
 type preparation struct {
 	target   uint32            // a slot
 	severity metadata.Severity // of the target when it was chosen; the scheduler may have had no better one
+	pin      sharding.NodeID   // of the shard then; the scheduler may have had to ignore it
 	since    sharding.Instant
 	begin    bool   // the handoff is to begin
 	abort    string // or why the move is to be aborted
@@ -45,7 +46,9 @@ func (f *Fleet) followPreparation(now sharding.Instant, i uint32) {
 		delete(f.shards.preparations, i)
 	case p == nil || p.target != f.t.Target(i):
 		n := f.t.Node(f.t.Target(i))
-		f.shards.preparations[i] = &preparation{target: n.Slot, severity: n.Severity, since: now, begin: f.off.Calls}
+		f.shards.preparations[i] = &preparation{
+			target: n.Slot, severity: n.Severity, pin: f.t.Pin(i), since: now, begin: f.off.Calls,
+		}
 		f.pending.preparations = f.pending.preparations || f.off.Calls
 	}
 }
@@ -71,10 +74,10 @@ func (f *Fleet) failPreparation(now sharding.Instant, i uint32, why string) {
 	p.abort = why
 	s := f.sessions[p.target]
 	next := f.shards.failures[i].next(now, s.member.Node, why)
-	if len(next.all) == 1 {
+	if len(next.all) == 1 && !f.mayHaveBadData(now, i) {
 		s.health.noteFailure(now, why, len(f.t.UnorderedShardsOf(p.target)), true)
 	}
-	f.shards.failures[i] = next
+	f.shards.failures[i], f.shards.ranAt[i] = next, 0
 }
 
 // MoveAt returns when a shard whose last preparation has failed may move again.
@@ -95,6 +98,8 @@ func (f *Fleet) reviewPreparations(now sharding.Instant) {
 		case p.ended():
 		case !target.Eligible() || target.Severity > max(owner.Severity, p.severity) || f.forbids(i, target.Member):
 			p.abort = "it may no longer get the shard"
+		case t.Pin(i) != p.pin && t.PinnedElsewhere(i, target.Member):
+			p.abort = "the shard has been pinned to another worker"
 		case !t.MayAwaitTarget(i) || f.forbids(i, owner.Member):
 			p.begin = true
 		case late && isOptional(t.LastCause(i)) && !owner.Drains:

@@ -37,7 +37,8 @@ type shards struct {
 	inTransit    int                // how many of those are not 0
 	listed       []listing          // what the call in hand says; otherwise all are unlisted
 	failures     map[uint32]failure
-	items        []*metadata.Item // as of each shard's last change
+	items        []*metadata.Item   // as of each shard's last change
+	ranAt        []sharding.Instant // when it was first seen to run since its last failure or new data, or 0
 	preparations map[uint32]*preparation
 	restarts     []restart
 	deaths       []*deaths // nil for a sound shard
@@ -74,6 +75,7 @@ func newShards(n uint32) shards {
 		told: make([]bool, n), metrics: map[string][]level{}, whole: map[string]bool{},
 		queued: make([]sharding.Instant, n), restarts: make([]restart, n), deaths: make([]*deaths, n),
 		items: make([]*metadata.Item, n), stopAt: make([]uint64, n), preparations: map[uint32]*preparation{},
+		ranAt: make([]sharding.Instant, n),
 	}
 }
 
@@ -198,7 +200,7 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 		if t.Starting(i) {
 			f.pending.started[i] = t.Epoch(i)
 		}
-		f.shards.restarts[i] = noRestart
+		f.shards.restarts[i], f.shards.ranAt[i] = noRestart, cmp.Or(f.shards.ranAt[i], now)
 		f.shards.setSince(i, 0)
 		f.noteSurvival(now, s, i)
 	case f.shards.restarts[i] == restartWaits, lost && f.shards.restarts[i] == noRestart && f.startInterval() > 0:
@@ -225,14 +227,14 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 }
 
 // noteFailure counts a failure against a shard. It also counts against the worker, unless the shard has lately failed
-// on another one.
+// on another one, or may have bad data.
 func (f *Fleet) noteFailure(now sharding.Instant, s *session, c *workerapi.Call, i uint32, reason string) {
 	if f.shards.failures[i].epoch == f.t.Epoch(i) {
 		return
 	}
 	next, since := f.shards.failures[i].next(now, s.member.Node, reason), f.shards.since[i]
 	s.health.troubledAt = now
-	if len(next.all) == 1 {
+	if len(next.all) == 1 && !f.mayHaveBadData(now, i) {
 		s.health.noteFailure(now, reason, len(c.Running), since != 0 && f.shards.listed[i] == failed)
 	}
 	if since != 0 && next.count > 1 && len(c.Failed)+len(c.Busy) > 1 {
@@ -240,7 +242,7 @@ func (f *Fleet) noteFailure(now sharding.Instant, s *session, c *workerapi.Call,
 		next.delay = time.Duration(s.part) * min(max(now.Sub(since), minPartGap), maxPartGap)
 	}
 	next.epoch = f.t.Epoch(i)
-	f.shards.failures[i] = next
+	f.shards.failures[i], f.shards.ranAt[i] = next, 0
 }
 
 func reasonOfFailure(c *workerapi.Call) string {
