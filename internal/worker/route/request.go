@@ -243,6 +243,9 @@ func (q *request) fail(w http.ResponseWriter, out *http.Request, err error) {
 	if out.Context().Err() != nil { // the client has gone
 		panic(http.ErrAbortHandler)
 	}
+	if q.upload != nil && q.in.Header.Get("Expect") != "" { // from Go 1.27, the answer waits for a read of the body
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(responseGrace)) // HTTP/1 always supports it
+	}
 	f, _ := errors.AsType[failure](err)
 	q.router.refuse(w, f, f.Error())
 }

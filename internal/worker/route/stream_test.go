@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -91,4 +93,26 @@ func TestClientThatPausesItsUploadLearnsOfAFailure(t *testing.T) {
 			})
 		})
 	}
+}
+
+// This takes real time, because virtual time stands still while net/http waits for its lock.
+func TestClientThatPausesAfterContinueLearnsOfAFailure(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		io.CopyN(io.Discard, r.Body, int64(len("start")))
+		c, _, _ := http.NewResponseController(rw).Hijack()
+		c.Close()
+	}))
+	defer server.Close()
+	r := New(testConfig(t, "n1:1"))
+	r.table.revision, r.table.shards = 1, []target{{address: server.Listener.Addr().String()}}
+	router := httptest.NewServer(r)
+	defer router.Close()
+	c, err := net.Dial("tcp", router.Listener.Addr().String())
+	require.NoError(t, err)
+	defer c.Close()
+	c.SetDeadline(time.Now().Add(10 * time.Second))
+	io.WriteString(c, "POST /k/x HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 9000000\r\n\r\nstart")
+	answers, err := io.ReadAll(c)
+	assert.NoError(t, err)
+	assert.Contains(t, string(answers), "HTTP/1.1 502")
 }
