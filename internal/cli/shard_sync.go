@@ -170,6 +170,9 @@ func parseNameLine(line savedtext.Line) (it spec.NameItem, err error) {
 	}
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(line.Text, &fields) != nil {
+		if json.Valid(line.Text) {
+			return it, errors.New(`it is not a JSON object: write one object on each line, like {"name":"gate-3"}`)
+		}
 		return it, fmt.Errorf(`it is cut off, or not one JSON object like {"name":"gate-3"}: %w`,
 			cmp.Or(savedtext.OddJSON(line.Text), err))
 	}
@@ -177,6 +180,9 @@ func parseNameLine(line savedtext.Line) (it spec.NameItem, err error) {
 		if key != "name" && key != "data" && key != "require" {
 			return it, fmt.Errorf(`the field %.64q is not name, data or require: nest your own fields under `+
 				`"data", as in select json_build_object('name', c.id::text, 'data', c) from cameras c`, key)
+		}
+		if key != "data" && json.Unmarshal(fields[key], new(string)) != nil {
+			return it, fmt.Errorf("the field %q is not a string: quote it, or cast it in SQL, as in id::text", key)
 		}
 	}
 	return it, fmt.Errorf("name and require must be strings, and each field may appear once: %w", err)

@@ -38,6 +38,8 @@ func (s *Scheduler) Explain(i uint32) string {
 		return ""
 	case (unallocated || s.view.mustLeave(owner, i)) && s.hosts.gatherUntil != 0:
 		return "the nodes of the type are still joining"
+	case unallocated && len(s.hosts.candidates) == 0 && s.view.Fleet != nil:
+		return "no worker can be its owner: it must " + s.view.Requirements()
 	case unallocated && len(s.hosts.candidates) == 0:
 		return "no node can be its owner: it must " + s.view.Requirements()
 	case s.view.mustLeave(owner, i) && len(s.hosts.candidates) == 0:
