@@ -68,7 +68,7 @@ func TestEncryptedBackupOfNames(t *testing.T) {
 	beside(t)
 	dir := t.TempDir()
 	home, file, keyFile := filepath.Join(dir, "camera"), filepath.Join(dir, "a.backup"), filepath.Join(dir, "key")
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(keyFile, []byte(key.String()), 0o600))
 	cli(t, "worker", "new", home, "--lang", "shell", "--named")

@@ -19,7 +19,7 @@ func TestExchangesOfClassesKeepAHardLimit(t *testing.T) {
 	require.Equal(t, 16, r.running())
 	heavy := map[uint32]bool{}
 	for _, n := range r.byName() {
-		heavy[uint32(n.Grant.Shard())] = n.on == r.workers[0] || n.on == r.workers[2]
+		heavy[n.Grant.Shard()] = n.on == r.workers[0] || n.on == r.workers[2]
 	}
 	for _, w := range r.workers {
 		w.load = func(i uint32) float64 { return map[bool]float64{false: 10, true: 100}[heavy[i]] }
@@ -34,7 +34,7 @@ func TestExchangesOfClassesKeepAHardLimit(t *testing.T) {
 	assert.Equal(t, starts, r.starts(), "it has settled")
 	assert.Equal(t, 16, r.running())
 	for _, n := range r.byName() {
-		costs[n.on] += n.on.load(uint32(n.Grant.Shard()))
+		costs[n.on] += n.on.load(n.Grant.Shard())
 	}
 	for _, w := range r.workers {
 		assert.EqualValues(t, 220, costs[w])
@@ -56,6 +56,6 @@ func TestFirstNamesOfAClassKeepAHardLimit(t *testing.T) {
 		}
 	}
 	assert.Equal(t, 14, r.running())
-	assert.Equal(t, "five", string(r.m.state.Type("t").StrategySpec().Source))
+	assert.Equal(t, "five", r.m.state.Type("t").StrategySpec().Source)
 	assert.Empty(t, r.m.Findings("t"))
 }

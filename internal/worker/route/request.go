@@ -142,8 +142,8 @@ func (q *request) route(out *http.Request) (*http.Response, error) {
 	for backoff := time.Duration(0); ; {
 		to, confirmed := r.table.find(q.key)
 		pause := r.cfg.WaitTimeout
-		switch to.err {
-		case nil:
+		switch {
+		case to.err == nil:
 			if backoff > 0 {
 				r.repeated.Add(1)
 				out = out.Clone(ctx) // the transport may still be reading the previous one
@@ -154,9 +154,9 @@ func (q *request) route(out *http.Request) (*http.Response, error) {
 			}
 			backoff = min(max(2*backoff, minBackoff), maxBackoff)
 			pause, missing = backoff/2+rand.N(backoff/2), time.Time{}
-		case errUnavailable:
+		case errors.Is(to.err, errUnavailable):
 			missing = time.Time{}
-		case errUnknownName, errPaused:
+		case errors.Is(to.err, errUnknownName), errors.Is(to.err, errPaused):
 			if missing.IsZero() {
 				missing = time.Now()
 			}

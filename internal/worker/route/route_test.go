@@ -270,7 +270,8 @@ func TestItLeavesANodeThatHangsOrLags(t *testing.T) {
 func TestItEndsIfAllNodesRejectItAtTheStart(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.breakNodes(func(rw http.ResponseWriter, _ *http.Request) {
-			http.Error(rw, `{"type":"urn:drover:problem:unauthorized","detail":"no token"}`, 401)
+			http.Error(rw, `{"type":"urn:drover:problem:unauthorized","detail":"no token"}`,
+				http.StatusUnauthorized)
 		}, "n1:1", "n2:1")
 		assert.ErrorContains(w, <-w.ended, "answered 401: no token")
 	})
