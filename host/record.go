@@ -17,6 +17,7 @@ type Record struct {
 	Op          pluginapi.Op
 	InputDigest Digest // may be zero until DigestInput has been asked for
 	Input       []byte
+	Partial     bool   // Input has only the parts that the strategy reads
 	Output      []byte // nil unless the guest returned
 	// Fuel is what the call spent: nil if it trapped or ran out of time, the
 	// limit if it ran out of fuel.

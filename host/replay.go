@@ -14,8 +14,9 @@ import (
 // strategy's.
 var ErrOtherConfig = errors.New("the input holds another configuration than the strategy was prepared with")
 
-// Replay makes a call on the very bytes that the Input of a record holds, as
-// Call does in all else: the same module with the same limits, prepared with the
+// Replay makes a call on the very bytes that the Input of a record holds, or on
+// those parts of them that the recorded call got. It is like Call in all else:
+// the same module with the same limits, prepared with the
 // configuration that the input holds, gives the same output, fuel, memory and
 // verdict. A budget of 0 is the strategy's. The error is for an input that is
 // none, and for one of another configuration.

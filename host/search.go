@@ -36,7 +36,7 @@ func (s *Strategy) prepareSearch(ctx context.Context, timeout time.Duration) (er
 func (s *Strategy) warmUpTerms(in *instance, snap *pluginapi.Snapshot) error {
 	_, terms, err := in.askTerms(pluginapi.AppendInput(nil, pluginapi.OpRebalance, snap, nil), snap)
 	if err == nil && s.search == nil { // still in Prepare, so no call reads it yet
-		s.priced = terms.Priced
+		s.priced, s.reads = terms.Priced, readsOfPolicy(terms)
 	}
 	return err
 }
@@ -62,6 +62,9 @@ func (s *Strategy) askSearch(ctx context.Context, policy *instance, sc *scratch,
 	sc.derived = s.appendTermsInput(sc.derived[:0], &sc.snap)
 	encoded, terms, err := policy.askTerms(sc.derived, &sc.snap)
 	used = policy.meter.used()
+	if err == nil {
+		err = s.checkNamedLoads(terms)
+	}
 	if err != nil {
 		return used, err
 	}

@@ -154,6 +154,8 @@ func (d *inputDecoder) field(key string) (err error) {
 			switch key {
 			case "fuel":
 				s.Fuel, err = d.uint()
+			case "memory":
+				s.Memory, err = d.uint()
 			case "moves":
 				found = true
 				s.MaxMoves, err = d.uint()

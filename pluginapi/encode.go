@@ -6,6 +6,12 @@ import "math"
 // makes no allocation once dst is large enough and tags and metrics are in the order of SortTags. The same
 // snapshot always gives the same bytes. It trusts the snapshot; Validate tells whether the decoder would take it.
 func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
+	return (*Parts)(nil).AppendInput(dst, op, s, shards)
+}
+
+// AppendInput is the function of that name for only these parts. Required keys that it leaves out are empty.
+func (p *Parts) AppendInput(dst []byte, op Op, whole *Snapshot, shards []uint32) []byte {
+	s := p.NarrowShards(whole)
 	// Keys in the order of RFC 8949, 4.2.1: by length, then bytewise.
 	n := uint64(11)
 	for _, there := range [...]bool{
@@ -34,8 +40,14 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 	dst = appendUint(appendText(dst, "seed"), s.Seed)
 	dst = appendText(appendText(dst, "type"), s.Type)
 	dst = appendHead(appendText(dst, "nodes"), majorArray, uint64(len(s.Nodes)))
+	var narrowed Node
 	for i := range s.Nodes {
-		dst = s.Nodes[i].append(dst)
+		n := &s.Nodes[i]
+		if p != nil {
+			p.copyNode(&narrowed, n)
+			n = &narrowed
+		}
+		dst = n.append(dst)
 	}
 	if s.Config != nil {
 		dst = appendText(dst, "config")
@@ -44,11 +56,14 @@ func AppendInput(dst []byte, op Op, s *Snapshot, shards []uint32) []byte {
 		}
 		dst = append(dst, s.Config...)
 	}
-	dst = appendHead(appendText(dst, "limits"), majorMap, 1+min(s.Fuel, 1))
+	dst = appendHead(appendText(dst, "limits"), majorMap, 1+min(s.Fuel, 1)+min(s.Memory, 1))
 	if s.Fuel > 0 {
 		dst = appendUint(appendText(dst, "fuel"), s.Fuel)
 	}
 	dst = appendUint(appendText(dst, "moves"), s.MaxMoves)
+	if s.Memory > 0 {
+		dst = appendUint(appendText(dst, "memory"), s.Memory)
+	}
 	dst = appendColumn(appendText(dst, "owners"), s.Owners, len(s.Nodes))
 	if len(s.Pinned) > 0 {
 		dst = appendPins(appendText(dst, "pinned"), s.Pinned)

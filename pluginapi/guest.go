@@ -34,6 +34,7 @@ func decide(st Strategy, op Op, data []byte) []byte {
 	if err != nil {
 		return AppendFailure(nil, "input: "+err.Error())
 	}
+	collectLate(in.Snapshot.Memory)
 	if in.Op != op {
 		return AppendFailure(nil, "input: op: want "+op.String()+", got "+in.Op.String())
 	}
@@ -90,7 +91,7 @@ func configure(st Strategy, data []byte) []byte {
 	if err != nil {
 		return AppendFailure(nil, err.Error())
 	}
-	return AppendConfigured(nil)
+	return Declare(st, Config(data)).append(nil)
 }
 
 func describe(st Strategy) []byte {

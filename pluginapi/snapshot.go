@@ -94,6 +94,7 @@ type Snapshot struct {
 
 	MaxMoves uint64 // most moves that the host will take from this answer
 	Fuel     uint64 // the fuel limit of this call if that is at least 100 million, or else 0; the host sets it
+	Memory   uint64 // the memory limit in bytes if the strategy declares what it reads, or else 0; the host sets it
 	Config   Config // [type.config] of node.toml; nil where there is none
 	// Memo is the Plan.Memo of the strategy's last rebalance of this type. It is empty at first, after a swap or an
 	// election, and after a rebalance that failed for another reason than its time budget.

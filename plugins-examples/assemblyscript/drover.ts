@@ -21,6 +21,10 @@ export abstract class Strategy {
   abstract configure(config: Config): string | null; // refuses a configuration that is no good, when the strategy is loaded
   abstract allocate(s: Snapshot, homes: StaticArray<u32>): string | null; // sets homes[i] for the i-th of s.shards; they come as NONE: left without
   abstract rebalance(s: Snapshot, plan: Plan): string | null; // calls plan.move for each move
+  // Names the optional parts of the input that allocate and rebalance need, such as "nodes.zone". null is all.
+  reads(config: Config): string[] | null { return null; }
+  // Override it to be offered larger allocations: up to so many shards in one call.
+  mostShards(): u32 { return 0; }
   // Runs after allocate, and may set first[i] and second[i] to candidates other than homes[i]. The host chooses those
   // that stay NONE.
   placeStandbys(
@@ -1287,7 +1291,16 @@ export function drover_configure(at: usize, len: u32): u64 {
   r.skip();
   if (r.at < r.end) r.fail("bytes follow the configuration");
   const error = r.error === null ? strategy!.configure(new Config(at, at + len)) : "config: " + r.error!;
-  return error === null ? new Writer(0).answer() : failure(error);
+  if (error !== null) return failure(error);
+  const reads = strategy!.reads(new Config(at, at + len)), w = new Writer(reads === null ? 1 : 2);
+  w.text("most_shards");
+  w.head(UINT, strategy!.mostShards());
+  if (reads !== null) {
+    w.text("reads");
+    w.head(ARRAY, reads.length);
+    for (let i = 0; i < reads.length; i++) w.text(reads[i]);
+  }
+  return w.answer();
 }
 
 export function drover_describe(): u64 {

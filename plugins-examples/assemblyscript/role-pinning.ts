@@ -19,6 +19,8 @@ class RolePinning extends Strategy {
 
   configure(config: Config): string | null { return new Rule(config, new Snapshot()).error; }
 
+  reads(config: Config): string[] | null { return ["nodes.roles", "nodes.load.shards"]; }
+
   // Each shard is on its kind of node, if there is one. It balances nothing.
   stateGoal(s: Snapshot, goal: Goal): string | null {
     const rule = new Rule(s.config, s), p = new Placement(s);

@@ -1,6 +1,7 @@
 // zone-spread: shards are even over the zones first, and over the nodes of a zone then. A zone that fails takes no more than its share with it.
 #define DROVER_IGNORES_CAPACITY
 #define DROVER_GOAL
+#define DROVER_READS "nodes.zone", "nodes.load.shards"
 #include "drover.h"
 
 enum { DEFAULT_MAX_MOVES = 3 };

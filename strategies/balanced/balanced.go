@@ -121,6 +121,17 @@ func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return goal, nil
 }
 
+// Reads implements pluginapi.Reader.
+func (Strategy) Reads(pluginapi.Config) []string {
+	return []string{
+		"standby", "standby2", "joining", "load.age", "load.bytes", "load.rate", "load.rate_fast", "load.rate_slow",
+		"load.work", "load.metrics", "nodes.load",
+	}
+}
+
+// MostShards implements pluginapi.BulkAllocator.
+func (Strategy) MostShards() int { return 4096 }
+
 // Allocate implements pluginapi.Strategy: the largest shards first, each to the node that it overloads least.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	set, err := read(s.Config)

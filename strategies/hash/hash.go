@@ -25,6 +25,12 @@ func (Strategy) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return pluginapi.Goal{Measure: pluginapi.MeasureShards, Hashed: true}, nil
 }
 
+// Reads implements pluginapi.Reader.
+func (Strategy) Reads(pluginapi.Config) []string { return []string{} }
+
+// MostShards implements pluginapi.BulkAllocator.
+func (Strategy) MostShards() int { return pluginapi.MaxAllocation }
+
 // Allocate implements pluginapi.Strategy.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	p := s.Placement()

@@ -75,6 +75,14 @@ func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return g, err
 }
 
+// Reads implements pluginapi.Reader.
+func (Strategy) Reads(pluginapi.Config) []string {
+	return []string{"standby", "load.bytes", "nodes.load.shards"}
+}
+
+// MostShards implements pluginapi.BulkAllocator.
+func (Strategy) MostShards() int { return pluginapi.MaxAllocation }
+
 // Allocate implements pluginapi.Strategy: each shard in turn goes to the candidate with the fewest.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	p := s.Placement()

@@ -43,6 +43,9 @@ func (Strategy) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return pluginapi.Goal{Measure: pluginapi.MeasureShards, Hashed: true, MovesPercent: 100}, nil
 }
 
+// Reads implements pluginapi.Reader.
+func (Strategy) Reads(pluginapi.Config) []string { return []string{"nodes.load.shards"} }
+
 // Allocate implements pluginapi.Strategy.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
 	p, ring := s.Placement(), newRing(s)

@@ -98,6 +98,9 @@ func (s *Strategy) Backtest(ctx context.Context, rec *host.Record, config plugin
 		snap.Config = config
 	}
 	h, err := s.ready(ctx, way{s.by.Engine, string(snap.Config)})
+	if err == nil && rec.Partial && (s.native != nil || h.Digest() != rec.Digest || config != nil) {
+		return not("its input is large, so it has only the parts that the recorded strategy reads")
+	}
 	if err == nil {
 		if s.native != nil || h.Digest() != rec.Digest {
 			snap.Memo = s.backtested[snap.Type]

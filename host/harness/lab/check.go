@@ -30,6 +30,8 @@ func (s *Strategy) Accept(c *Cluster, shards []uint32, a *Answer) error {
 	var failure *pluginapi.Failure
 	var broken *RequireError
 	switch {
+	case errors.Is(a.Err, host.ErrReads):
+		f.Right = "the same decision without the parts of the input that it does not declare"
 	case errors.As(a.Err, &broken):
 		f.Right = "a permitted node, or none; a term may depend only on the configuration, a shard's number and a " +
 			"node's labels"
@@ -116,7 +118,7 @@ func (s *Strategy) both(c *Cluster, f func(op pluginapi.Op, shards []uint32) err
 // busy, waiting or pinned shard, none twice, none that is there already.
 func (s *Strategy) Valid(ctx context.Context, c *Cluster) error {
 	return s.both(c, func(op pluginapi.Op, shards []uint32) error {
-		a, err := s.ask(ctx, host.Compiler, op, c, shards, 0)
+		a, err := s.askChecked(ctx, host.Compiler, op, c, shards, 0, true)
 		if err != nil {
 			return err
 		}

@@ -2,8 +2,10 @@ package lab
 
 import (
 	"context"
+	"fmt"
 	"math"
 
+	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -40,10 +42,38 @@ func (s *Strategy) Conform(ctx context.Context, clusters ...*Cluster) ([]*Fault,
 		}
 	}
 	f, err := s.keepsItsWord(ctx)
+	if f == nil && err == nil && len(clusters) > 0 {
+		f, err = s.allocatesAsOffered(ctx, clusters[0].s.Config)
+	}
 	if f != nil {
 		faults = append(faults, f)
 	}
 	return faults, err
+}
+
+// allocatesAsOffered checks most_shards on the largest of two fleets for which the usual allocation works.
+func (s *Strategy) allocatesAsOffered(ctx context.Context, config pluginapi.Config) (*Fault, error) {
+	most := s.MostShards(ctx, NewCluster(0, 0).Configure(config))
+	for _, nodes := range []int{4096, 100} {
+		usual := scheduler.ShardsPerCallOn(nodes)
+		if most <= usual {
+			break
+		}
+		c := NewCluster(nodes, most).Configure(config)
+		a, err := s.Allocate(ctx, c, c.Homeless()[:usual])
+		if err == nil && a.Err != nil {
+			continue
+		}
+		if err == nil {
+			a, err = s.Allocate(ctx, c, nil)
+		}
+		if err != nil || a.Err == nil {
+			return nil, err
+		}
+		return &Fault{Check: CheckValid, Strategy: s.name, Right: "a decision, or a lower most_shards",
+			What: fmt.Sprintf("it offers to allocate %d shards, but fails on %d nodes: %v", most, nodes, a.Err)}, nil
+	}
+	return nil, nil
 }
 
 // keepsItsWord checks that a strategy that describes max_moves keeps it.

@@ -78,14 +78,21 @@ func (s *Strategy) By(o host.Options) *Strategy {
 // OnCall sets a function that gets the record of each allocation and rebalance, with its input and its log.
 func (s *Strategy) OnCall(observe func(*host.Record)) { s.onCall = observe }
 
-// call makes one call of the prepared strategy. A decision that breaks a Require counts as invalid.
+// call makes one call of the prepared strategy. A decision that breaks a Require counts as invalid. With
+// checkReads, which takes two more calls, so does one that depends on an undeclared part of the input.
 func (s *Strategy) call(ctx context.Context, h *host.Strategy, op pluginapi.Op, in *pluginapi.Snapshot,
-	shards []uint32, budget time.Duration) host.Result {
+	shards []uint32, budget time.Duration, checkReads bool) host.Result {
 	result := h.Call(ctx, op, in, shards, budget)
 	if s.onCall != nil {
 		s.onCall(result.Record)
 	}
-	err := s.obeysTerms(ctx, h, in, shards, &result)
+	var err error
+	if checkReads {
+		err = h.CheckReads(ctx, op, in, shards)
+	}
+	if err == nil {
+		err = s.obeysTerms(ctx, h, in, shards, &result)
+	}
 	if err != nil {
 		record := *result.Record
 		record.Verdict = host.VerdictOutput
@@ -113,6 +120,15 @@ func (s *Strategy) Describe(ctx context.Context) (pluginapi.Description, error) 
 		err = nil
 	}
 	return d, err
+}
+
+// MostShards returns how many shards the strategy offers to allocate in one call with a cluster's configuration, or 0.
+func (s *Strategy) MostShards(ctx context.Context, c *Cluster) int {
+	h, err := s.ready(ctx, way{s.by.Engine, string(c.s.Config)})
+	if err != nil { // a call reports it
+		return 0
+	}
+	return h.MostShards()
 }
 
 // Close releases what was compiled. The strategy must not be used afterwards.
@@ -241,7 +257,7 @@ func (h Home) String() string {
 // Rebalance asks for moves. The error is about the cluster, or the host's own
 // trouble; how the strategy failed is in the answer.
 func (s *Strategy) Rebalance(ctx context.Context, c *Cluster) (*Answer, error) {
-	return s.ask(ctx, s.by.Engine, pluginapi.OpRebalance, c, nil, 0)
+	return s.askChecked(ctx, s.by.Engine, pluginapi.OpRebalance, c, nil, 0, true)
 }
 
 // Allocate asks for homes of shards, or, where the list is nil, of all that need one. The error is as of Rebalance.
@@ -249,11 +265,16 @@ func (s *Strategy) Allocate(ctx context.Context, c *Cluster, shards []uint32) (*
 	if shards == nil {
 		shards = c.Homeless()
 	}
-	return s.ask(ctx, s.by.Engine, pluginapi.OpAllocate, c, shards, 0)
+	return s.askChecked(ctx, s.by.Engine, pluginapi.OpAllocate, c, shards, 0, true)
 }
 
 func (s *Strategy) ask(ctx context.Context, e host.Engine, op pluginapi.Op, c *Cluster, shards []uint32,
 	budget time.Duration) (*Answer, error) {
+	return s.askChecked(ctx, e, op, c, shards, budget, false)
+}
+
+func (s *Strategy) askChecked(ctx context.Context, e host.Engine, op pluginapi.Op, c *Cluster, shards []uint32,
+	budget time.Duration, checkReads bool) (*Answer, error) {
 	snap, err := c.Snapshot()
 	if err == nil {
 		err = snap.Validate(shards)
@@ -265,7 +286,7 @@ func (s *Strategy) ask(ctx context.Context, e host.Engine, op pluginapi.Op, c *C
 	if err != nil {
 		return refused(op, err)
 	}
-	return answer(s.call(ctx, h, op, snap, shards, budget), op, snap, shards), nil
+	return answer(s.call(ctx, h, op, snap, shards, budget, checkReads), op, snap, shards), nil
 }
 
 // refused is the answer of a strategy that could not be prepared, if it is to blame.

@@ -148,7 +148,7 @@ func (withTerms) ResetMemos() {}
 func TestShardsMayWaitForRoomAtFullSize(t *testing.T) {
 	p := policy.Policy{Limit: []policy.Limit{{Of: policy.Shards, Most: policy.Each(5), Hard: true}}}
 	in := runner.OneNode("t", 6, pluginapi.Node{})
-	found, err := callAtFullSize(withTerms{withPolicy{t: t, policy: p}}, "t", mine, *in)
+	found, err := callAtFullSize(withTerms{withPolicy{t: t, policy: p}}, "t", mine, *in, false)
 	require.NoError(t, err)
 	require.Zero(t, found)
 }

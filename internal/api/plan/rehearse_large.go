@@ -74,7 +74,7 @@ func rehearseInput(
 	if len(in.Candidates) == 0 {
 		return nil, nil
 	}
-	ours, slow := callAtFullSize(calls, t, next, *in)
+	ours, slow := callAtFullSize(calls, t, next, *in, full.Types[t].Workers)
 	small, err := full.ScaleDown(t, in)
 	if small != nil && ours.Name != finding.FailedCall {
 		found, err = rehearseAll(ctx, State{Leader: small}, t, next, calls, allowed, true)
@@ -90,7 +90,8 @@ func rehearseInput(
 		return nil, cmp.Or(err, slow)
 	}
 	active, _ := full.State.Strategy(t)
-	theirs, _ := callAtFullSize(calls, t, active.Spec, *in) // an error says nothing about its decisions
+	// An error says nothing about its decisions.
+	theirs, _ := callAtFullSize(calls, t, active.Spec, *in, full.Types[t].Workers)
 	found = slices.DeleteFunc(found, func(f finding.Finding) bool {
 		return f.Name == ours.Name || theirs.Name != "" && !endsPhase(f) // a repair must not be held up
 	})
@@ -132,7 +133,7 @@ func confirm(
 // callAtFullSize has a strategy rebalance, and allocate as many shards as a leader asks for at once. It returns the
 // finding failed-call or unallocated, or else the zero value.
 func callAtFullSize(
-	calls Strategies, t sharding.TypeName, spec protocol.StrategySpec, in pluginapi.Snapshot,
+	calls Strategies, t sharding.TypeName, spec protocol.StrategySpec, in pluginapi.Snapshot, workers bool,
 ) (finding.Finding, error) {
 	calls.ResetMemos()
 	in.Config, in.MaxMoves = spec.Config, uint64(cmp.Or(spec.MovesPass, scheduler.LeavingTogether))
@@ -140,15 +141,18 @@ func callAtFullSize(
 	freed.Owners = slices.Clone(in.Owners)
 	allocate := coordinator.AskStrategy{Type: t, Spec: spec, Op: pluginapi.OpAllocate, Input: &freed}
 	most, placement := scheduler.ShardsPerCallOn(len(in.Nodes)), in.Placement()
-	for i := range uint32(len(in.Owners)) {
-		if len(allocate.Shards) < most && placement.Movable(i) {
-			allocate.Shards, freed.Owners[i] = append(allocate.Shards, i), pluginapi.NoOwner
-		}
-	}
 	rebalance := coordinator.AskStrategy{Type: t, Spec: spec, Op: pluginapi.OpRebalance, Input: &in}
 	excused := 0 // shards that have no owner now, and may wait for a node that the policy permits
 	for _, ask := range []coordinator.AskStrategy{rebalance, allocate} {
+		for i := uint32(0); ask.Op == pluginapi.OpAllocate && int(i) < len(in.Owners) && len(ask.Shards) < most; i++ {
+			if placement.Movable(i) {
+				ask.Shards, freed.Owners[i] = append(ask.Shards, i), pluginapi.NoOwner
+			}
+		}
 		reply, err := calls.Call(ask)
+		if workers { // a small fleet may grow
+			most = max(most, reply.MostShards)
+		}
 		call := fmt.Sprintf("with %s and %s, %s", scheduler.Count(len(in.Nodes), "node"),
 			scheduler.Count(len(in.Owners), "shard"), ask.Op)
 		switch f := reply.Failure; {

@@ -167,7 +167,7 @@ func (f *simulateFlags) recordedCalls(cmd *cobra.Command) (typ string, calls []h
 		switch r := e.Record; {
 		case e.Err != nil:
 			skipped++
-		case r.Op != pluginapi.OpRebalance || r.Shadow:
+		case r.Op != pluginapi.OpRebalance || r.Shadow || r.Partial:
 		case r.Input == nil:
 			skipped++
 		default:

@@ -125,6 +125,8 @@ type (
 		Record  [32]byte // digest of the input, to find the record
 		// Terms are those of a policy with a Require for the same input, even if the call has failed. It may be nil.
 		Terms *scheduler.Terms
+		// MostShards is how many shards the strategy offers to allocate in one call, or 0.
+		MostShards int
 	}
 	// Requested is an operator's or a node's request, answered by Answer with the same ID.
 	Requested struct {

@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"slices"
+
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -28,13 +30,18 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 		index[i] = pluginapi.NoOwner
 	}
 	var all []int // shards of all types, by node index
-	for _, n := range t.Slots() {
+	slots := t.Slots()
+	in.Nodes, members = slices.Grow(in.Nodes, len(slots)), slices.Grow(members, len(slots))
+	for k, n := range slots {
 		who := s.MemberAt(n)
-		newest := t.Newest(who.Node)
-		current[n] = newest == n
 		if last := len(members) - 1; last < 0 || members[last].Node != who.Node {
+			newest := n
+			if k+1 < len(slots) && s.MemberAt(slots[k+1]).Node == who.Node {
+				newest = t.Newest(who.Node)
+			}
+			current[newest] = true
 			members = append(members, s.MemberAt(newest))
-			in.Nodes = append(in.Nodes, v.showNode(s.MemberAt(newest)))
+			in.Nodes = append(in.Nodes, v.showNode(newest))
 			all = append(all, 0)
 			if !t.HasWorkers() {
 				all[last+1] = m.schedulers.Incoming(who.Node)
@@ -127,9 +134,9 @@ func pinnedNode(in *pluginapi.Snapshot, shard uint32, pin sharding.NodeID) int {
 }
 
 // showNode describes a member from its registration, Serf's view and its last load report.
-func (v *view) showNode(who sharding.Member) pluginapi.Node {
+func (v *view) showNode(slot uint32) pluginapi.Node {
 	m := v.m
-	_, reg := m.state.Registered(who)
+	who, reg := m.state.MemberAt(slot), m.state.Registration(slot)
 	p, seen := m.peers[who], m.seen[who]
 	n := pluginapi.Node{
 		Name: string(who.Node), Addr: reg.Info.Address, Incarnation: who.Incarnation.String(), State: pluginapi.StateUp,
@@ -145,7 +152,7 @@ func (v *view) showNode(who sharding.Member) pluginapi.Node {
 	pluginapi.SortTags(n.Tags)
 	f := m.fleetOf(v.t)
 	switch {
-	case v.t.NodeOf(who).Drains:
+	case v.t.Node(slot).Drains:
 		n.State = pluginapi.StateDraining
 	case f != nil:
 		n.Addr = reg.Info.HTTP

@@ -39,6 +39,8 @@ func (m *Machine) answered(ev StrategyAnswered) {
 		reply := &scheduler.Reply{Verdict: verdictOK, Homes: ev.Homes, Plan: ev.Plan, Record: ev.Record}
 		if failure != nil {
 			reply.Verdict = failure.Verdict
+		} else {
+			reply.MostShards = ev.MostShards
 		}
 		switch {
 		case !r.scheduler.Finish(reply), reply.Verdict == scheduler.VerdictLoading:

@@ -29,6 +29,8 @@ type workerRig struct {
 	started  int
 	entries  int                 // of kind UpdateWorkers
 	passes   int                 // entries of kind BeginPass
+	asked    []int               // how many shards each allocation had
+	calls    int                 // of workers
 	input    *pluginapi.Snapshot // of the last strategy call
 	notes    []Note
 
@@ -98,6 +100,9 @@ func (r *workerRig) do(ev Event) []Command {
 	}
 	for _, ask := range of[AskStrategy](all) {
 		r.input = ask.Input
+		if ask.Op == pluginapi.OpAllocate {
+			r.asked = append(r.asked, len(ask.Shards))
+		}
 	}
 	r.notes = append(r.notes, of[Note](all)...)
 	return all
@@ -181,6 +186,7 @@ func (r *workerRig) hasNews(w *testWorker) bool {
 
 // call relays a batch, and lets time pass if its round has to wait.
 func (r *workerRig) call(t sharding.TypeName, calls ...workerapi.Call) WorkersAnswered {
+	r.calls += len(calls)
 	answers := of[WorkersAnswered](r.do(WorkersCalled{ID: 1, Type: t, Calls: calls}))
 	for len(answers) == 0 {
 		r.at = r.at.Add(10 * time.Millisecond)

@@ -126,9 +126,9 @@ func (a *allocator) run() {
 	case !possible: // a change of the candidates asks again at once
 		a.postpone(shards, v.nextInterval())
 		a.warnNoCandidates(len(shards))
-	case len(shards) > v.shardsPerCall():
+	case len(shards) > v.unownedPerCall():
 		a.next = 0
-		a.askForOwners(Allocation, shards[:v.shardsPerCall()])
+		a.askForOwners(Allocation, shards[:v.unownedPerCall()])
 	default:
 		a.askForOwners(Allocation, shards)
 	}
@@ -180,6 +180,11 @@ func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 	}
 	open := 0
 	for _, cause := range []protocol.Cause{protocol.CauseContact, protocol.CauseEager, protocol.CauseMembership} {
+		if len(byCause[cause]) > MovesPerEntry { // a worker then learns of all its shards from one entry
+			slices.SortStableFunc(byCause[cause], func(x, y protocol.Home) int {
+				return cmp.Compare(x.Owner.Node, y.Owner.Node)
+			})
+		}
 		for homes := range slices.Chunk(byCause[cause], MovesPerEntry) {
 			open, a.moves.deciding, a.assignedAt = open+1, true, v.Now()
 			for _, h := range homes {

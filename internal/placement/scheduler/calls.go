@@ -41,6 +41,22 @@ func ShardsPerCallOn(nodes int) int {
 
 func (v *View) shardsPerCall() int { return ShardsPerCallOn(len(v.Slots())) }
 
+// offer is the Reply.MostShards of the last call, and the number of its strategy.
+type offer struct {
+	seq    uint64
+	shards int
+}
+
+// unownedPerCall is shardsPerCall for shards without an owner. Each call pays for the whole input and wakes the workers
+// that it chooses, so a large fleet starts sooner if its strategy offers to take more.
+func (v *View) unownedPerCall() int {
+	seq, _ := v.Strategy()
+	if v.Fleet == nil || len(v.Slots()) <= FewMembers || seq != v.offer.seq {
+		return v.shardsPerCall()
+	}
+	return max(v.shardsPerCall(), v.offer.shards)
+}
+
 // Call is a call of the strategy.
 type Call struct {
 	ID     uint64 // set by Leader.Ask
@@ -68,6 +84,8 @@ type Reply struct {
 	Homes   pluginapi.Homes
 	Plan    pluginapi.Plan
 	Record  [32]byte // the digest of the input
+	// MostShards is how many shards the strategy offers to allocate in one call. It is 0 if this one has failed.
+	MostShards int
 }
 
 // newCall returns a call whose candidates have yet to be narrowed.
@@ -210,6 +228,7 @@ func (s *Scheduler) Finish(r *Reply) bool {
 		s.drainer.dirty = true
 		return false
 	}
+	s.view.offer = offer{c.Seq, r.MostShards}
 	switch ok := r.Verdict == VerdictOK; {
 	case c.Op == pluginapi.OpRebalance && ok:
 		s.rebalancer.takePlan(c, r)

@@ -19,6 +19,8 @@ type View struct {
 
 	config *Config // set by New
 	rules  *Rules  // likewise
+
+	offer offer // set by Scheduler.Finish
 }
 
 // Session is the leader's contact with a member.

@@ -58,7 +58,12 @@ func (s *searcher) trySize(size Size, p *profile) (failure string, err error) {
 		var a *lab.Answer
 		cluster := lab.FromSnapshot(in).Configure(p.config)
 		if op == pluginapi.OpAllocate {
-			a, err = s.strategy.Allocate(s.ctx, cluster, sample.Unowned(in))
+			shards, most := sample.Unowned(in), s.strategy.MostShards(s.ctx, cluster)
+			if most > len(shards) {
+				shards = cluster.Homeless()
+				shards = shards[:min(most, len(shards))]
+			}
+			a, err = s.strategy.Allocate(s.ctx, cluster, shards)
 		} else {
 			a, err = s.strategy.Rebalance(s.ctx, cluster)
 		}

@@ -53,6 +53,7 @@ type wire struct {
 	Error       string  `cbor:"17,keyasint"`
 	Log         []line  `cbor:"18,keyasint"`
 	Shadow      bool    `cbor:"19,keyasint,omitempty"` // nothing came of the call
+	Partial     bool    `cbor:"20,keyasint,omitempty"` // the input has only what the strategy reads
 }
 
 type line struct {
@@ -87,7 +88,7 @@ func encodeUpTo(r *host.Record, most int) ([]byte, error) {
 		InputDigest: r.InputDigest[:], Input: r.Input, Output: r.Output, FuelLimit: uint64(r.FuelLimit),
 		MemoryLimit: r.MemoryLimit, Pages: r.Pages,
 		Budget: int64(r.Budget), Started: r.Started.UnixNano(), Elapsed: int64(r.Elapsed), Verdict: r.Verdict.String(),
-		Error: text(r.Error), Shadow: r.Shadow}
+		Error: text(r.Error), Shadow: r.Shadow, Partial: r.Partial}
 	if r.InputDigest == (host.Digest{}) {
 		digest := sha256.Sum256(r.Input)
 		w.InputDigest = digest[:]
@@ -157,7 +158,7 @@ func (w *wire) record() (*host.Record, error) {
 		Input: w.Input, Output: w.Output,
 		FuelLimit: int64(w.FuelLimit), MemoryLimit: w.MemoryLimit, Pages: w.Pages, Budget: time.Duration(w.Budget),
 		Started: time.Unix(0, w.Started),
-		Elapsed: time.Duration(w.Elapsed), Error: w.Error, Shadow: w.Shadow}
+		Elapsed: time.Duration(w.Elapsed), Error: w.Error, Shadow: w.Shadow, Partial: w.Partial}
 	switch {
 	case len(w.Digest) != len(r.Digest):
 		return nil, fmt.Errorf("a module digest of %d bytes, want %d", len(w.Digest), len(r.Digest))

@@ -80,6 +80,8 @@ type preparedKey struct {
 	config string
 	fuel   int64
 	memory uint32
+	// undeclared: the call was made without a declaration, as by a v0.9.0 node, whatever the strategy declares.
+	undeclared bool
 }
 
 // NewReplayer makes a replayer; module gives a module's bytes.
@@ -161,6 +163,7 @@ func lacksMemo(rec *host.Record) bool {
 func (p *Replayer) strategy(ctx context.Context, rec *host.Record, in *pluginapi.Input) (*host.Strategy, error) {
 	config := in.Snapshot.Config
 	key := preparedKey{digest: rec.Digest, config: string(config), fuel: rec.FuelLimit, memory: rec.MemoryLimit}
+	key.undeclared = in.Snapshot.Memory == 0
 	if key.fuel == (host.Limits{}).FuelOf(&in.Snapshot, len(in.Shards)) {
 		key.fuel = 0 // calls of all sizes then share one prepared strategy
 	}
@@ -191,12 +194,16 @@ func (p *Replayer) strategy(ctx context.Context, rec *host.Record, in *pluginapi
 
 func (p *Replayer) prepare(ctx context.Context, key preparedKey, name string, config pluginapi.Config) (*host.Strategy,
 	error) {
+	options := []host.StrategyOption{host.WithName(name)}
+	if key.undeclared {
+		options = append(options, host.WithoutDeclaration())
+	}
 	if key.native != "" || key.digest == (host.Digest{}) {
 		impl, ok := strategies.Native(strings.TrimPrefix(key.native, "native:"))
 		if !ok {
 			return nil, fmt.Errorf("this drover has no strategy %q in native form", key.native)
 		}
-		return host.NewNative(name, impl, config)
+		return host.NewNative(name, impl, config, options...)
 	}
 	wasm, err := p.module(key.digest)
 	if err != nil {
@@ -206,7 +213,7 @@ func (p *Replayer) prepare(ctx context.Context, key preparedKey, name string, co
 		return nil, fmt.Errorf("module %s was handed out for %s", got, key.digest)
 	}
 	return p.rt.Load(ctx, wasm, host.Limits{Fuel: key.fuel, MemoryPages: key.memory, Budget: replayBudget}, config,
-		host.WithName(name))
+		options...)
 }
 
 func compare(a, b *host.Record) []Difference {

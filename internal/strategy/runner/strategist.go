@@ -445,6 +445,9 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 	d := s.decide(strategy, &a)
 	s.count(&a, d.Calls())
 	out.Homes, out.Plan = d.Homes, d.Plan
+	if strategy.Digest() == a.Spec.Digest { // a native stand-in knows neither the module's release nor its limits
+		out.MostShards = strategy.MostShards()
+	}
 	out.Record, out.Terms = d.InputDigest, s.termsOf(l, strategy, actual)
 	out.Failure = s.failureFor(l, strategy, a.Input, d.Err)
 	return out, d

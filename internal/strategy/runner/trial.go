@@ -27,7 +27,7 @@ type Trial struct {
 	module  ModuleSource
 
 	modules  map[key]*host.Strategy // of built-in strategies
-	calls    map[callKind]int       // of built-in strategies
+	calls    map[callKind]int
 	warnings map[sharding.TypeName]string
 }
 
@@ -82,7 +82,8 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 	if err != nil {
 		return coordinator.StrategyAnswered{}, err
 	}
-	strategy, err := t.formOf(l, &a)
+	sampled := t.isSampled(&a)
+	strategy, err := t.formOf(l, &a, sampled)
 	if err != nil {
 		return coordinator.StrategyAnswered{}, err
 	}
@@ -95,25 +96,34 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 	for _, c := range d.Calls() {
 		t.warnings[a.Type] = cmp.Or(t.warnings[a.Type], nearLimit(&a, c))
 	}
+	_, isBuiltin := strategies.NameOf(a.Spec.Digest)
+	if sampled && !isBuiltin && d.Err == nil {
+		d.Err = strategy.CheckReads(s.ctx, a.Op, a.Input, a.Shards)
+	}
 	memo.update(a.Op, &d)
 	return coordinator.StrategyAnswered{
 		Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: s.failureFor(l, strategy, a.Input, d.Err),
-		Terms: s.termsOf(l, strategy, a.Input),
+		Terms: s.termsOf(l, strategy, a.Input), MostShards: strategy.MostShards(),
 	}, nil
 }
 
+// isSampled counts a call, and reports whether it is the first, second, fourth and so on of its kind.
+func (t *Trial) isSampled(a *coordinator.AskStrategy) bool {
+	in, asked := a.Input, bits.Len(uint(len(a.Shards)))
+	kind := callKind{keyOf(a.Spec), a.Type, a.Op, len(in.Nodes), len(in.Candidates), len(in.Owners), asked}
+	t.calls[kind]++
+	return bits.OnesCount(uint(t.calls[kind])) == 1
+}
+
 // formOf returns the form of a strategy that makes a call. The native form of a built-in one is much faster, but has
-// no limits. So its module makes the first, second, fourth and so on of each kind, and all once one was near a limit.
-func (t *Trial) formOf(l *loading, a *coordinator.AskStrategy) (*host.Strategy, error) {
+// no limits. So its module makes the sampled calls, and all once one was near a limit.
+func (t *Trial) formOf(l *loading, a *coordinator.AskStrategy, sampled bool) (*host.Strategy, error) {
 	key := keyOf(a.Spec)
 	_, isBuiltin := strategies.NameOf(key.digest)
 	if !isBuiltin || t.private.cfg.Runtime == nil {
 		return l.strategy, nil
 	}
-	in, asked := a.Input, bits.Len(uint(len(a.Shards)))
-	kind := callKind{key, a.Type, a.Op, len(in.Nodes), len(in.Candidates), len(in.Owners), asked}
-	t.calls[kind]++
-	if bits.OnesCount(uint(t.calls[kind])) > 1 && t.warnings[a.Type] == "" {
+	if !sampled && t.warnings[a.Type] == "" {
 		return l.strategy, nil
 	}
 	if t.modules[key] == nil {

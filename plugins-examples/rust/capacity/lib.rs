@@ -16,6 +16,7 @@ impl Strategy for Capacity {
         summary: "A node holds shards in proportion to its weight.",
         config: &[ConfigKey { key: "max_moves", default: Value::Uint(MAX_MOVES), help: "most moves of one rebalance; 0 moves nothing" }],
     };
+    const READS: Option<&'static [&'static str]> = Some(&["nodes.load.shards"]);
 
     fn configure(config: Config) -> Result<(), Error> {
         config.uint("max_moves", MAX_MOVES).map(|_| ())

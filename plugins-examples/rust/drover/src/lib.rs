@@ -36,6 +36,10 @@ pub trait Strategy {
     const DESCRIPTION: Description;
     /// Set it if a node's weight has no effect: operators who set a capacity are then warned.
     const IGNORES_CAPACITY: bool = false;
+    /// The optional parts of the input that `allocate` and `rebalance` need, such as `"nodes.zone"`. `None` is all.
+    const READS: Option<&'static [&'static str]> = None;
+    /// Set it to be offered larger allocations: up to so many shards in one call.
+    const MOST_SHARDS: u32 = 0;
     /// Refuses a configuration that is no good, when the strategy is loaded.
     fn configure(config: Config) -> Result<(), Error>;
     /// Sets `homes[i]` for the i-th of `s.shards`. They come as `None`: left without a home.

@@ -271,13 +271,22 @@ pub fn answer_goal<S: Strategy>(input: &[u8]) -> u64 {
 }
 
 pub fn answer_configure<S: Strategy>(input: &[u8]) -> u64 {
-    configured(input, S::configure)
+    configured(input, |config| {
+        S::configure(config)?;
+        let mut w = Writer::map(1 + S::READS.is_some() as u64);
+        w.number("most_shards", S::MOST_SHARDS as u64);
+        if let Some(names) = S::READS {
+            w.text("reads");
+            w.texts(names);
+        }
+        Ok(w)
+    })
 }
 
-pub(crate) fn configured(input: &[u8], configure: impl FnOnce(Config) -> Result<(), Error>) -> u64 {
+pub(crate) fn configured(input: &[u8], configure: impl FnOnce(Config) -> Result<Writer, Error>) -> u64 {
     let mut r = Reader::new(input);
     let config = r.skip().and_then(|raw| r.end().map(|()| Config(raw))).map_err(|e| say(&["config: ", e]));
-    answer(config.and_then(configure).map(|()| Writer::map(0)))
+    answer(config.and_then(configure))
 }
 
 pub fn answer_describe<S: Strategy>() -> u64 {

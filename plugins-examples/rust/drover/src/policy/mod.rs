@@ -253,7 +253,9 @@ fn read(source: Source, config: Config) -> Result<Policy, Error> {
 
 #[doc(hidden)]
 pub fn answer_configure(source: Source, input: &[u8]) -> u64 {
-    output::configured(input, |config| read(source, config).and_then(|_| config.move_limit(0, u64::MAX)).map(|_| ()))
+    output::configured(input, |config| {
+        read(source, config).and_then(|_| config.move_limit(0, u64::MAX)).map(|_| output::Writer::map(0))
+    })
 }
 
 #[doc(hidden)]
