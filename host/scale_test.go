@@ -70,7 +70,7 @@ func fitsAtScale(t *testing.T, s *host.Strategy, margin float64, metrics ...stri
 		check(pluginapi.OpRebalance, nil)
 		in = realCluster(nodes, nodes/11, metrics...)
 		check(pluginapi.OpRebalance, nil)
-		shards := make([]uint32, scheduler.ShardsPerCallOn(nodes))
+		shards := make([]uint32, max(scheduler.ShardsPerCallOn(nodes), s.MostShards()))
 		for i := range shards {
 			shard := uint32(i * (len(in.Owners) / len(shards)))
 			shards[i], in.Owners[shard] = shard, pluginapi.NoOwner

@@ -29,6 +29,7 @@ const (
 	wordRoles       = 'r'<<8 | 'o'<<16 | 'l'<<24 | 'e'<<32 | 's'<<40 | majorText | 5
 	wordState       = 's'<<8 | 't'<<16 | 'a'<<24 | 't'<<32 | 'e'<<40 | majorText | 5
 	wordWeight      = 'w'<<8 | 'e'<<16 | 'i'<<24 | 'g'<<32 | 'h'<<40 | 't'<<48 | majorText | 6
+	wordShards      = 's'<<8 | 'h'<<16 | 'a'<<24 | 'r'<<32 | 'd'<<40 | 's'<<48 | majorText | 6
 	wordVersion     = 'v'<<8 | 'e'<<16 | 'r'<<24 | 's'<<32 | 'i'<<40 | 'o'<<48 | 'n'<<56 | majorText | 7
 	wordMetrics     = 'm'<<8 | 'e'<<16 | 't'<<24 | 'r'<<32 | 'i'<<40 | 'c'<<48 | 's'<<56 | majorText | 7
 	wordUp          = 'u'<<8 | 'p'<<16 | majorText | 2
@@ -129,6 +130,7 @@ func cut[T any](pool *[]T, p unsafe.Pointer, major byte, d *inputDecoder) ([]T, 
 type loadKey struct {
 	words, masks [2]uint64
 	size         int
+	name         string
 	offset       uintptr // of its figure in NodeLoad
 }
 
@@ -138,6 +140,7 @@ var loadKeys = func() (keys [loadFigures]loadKey) {
 	for i, f := range l.fields() {
 		var text, mask [16]byte
 		k := &keys[i]
+		k.name = f.key
 		k.size = len(appendText(text[:0], f.key))
 		for j := range k.size {
 			mask[j] = 0xff
@@ -149,9 +152,22 @@ var loadKeys = func() (keys [loadFigures]loadKey) {
 	return keys
 }()
 
+// figure returns the one with an index into fields, without building that list.
+func (l *NodeLoad) figure(i int) *Figure {
+	return (*Figure)(unsafe.Add(unsafe.Pointer(l), loadKeys[i].offset))
+}
+
 func (d *inputDecoder) quickLoad(p unsafe.Pointer, n *Node) unsafe.Pointer {
 	keys := *(*byte)(p) - majorMap
-	p, keys = d.quickFigures(unsafe.Add(p, 1), &n.Load, loadKeys[:figuresBeforeMetrics], keys)
+	p = unsafe.Add(p, 1)
+	first := 0
+	if differs(p, wordShards) == 0 { // the only figure that many strategies declare
+		first = figuresBeforeShards
+	}
+	p, keys = d.quickFigures(p, &n.Load, loadKeys[first:figuresBeforeMetrics], keys)
+	if keys == 0 {
+		return p
+	}
 	if word(p) == wordMetrics {
 		keys--
 		n.Metrics, p = cut(&d.metrics, d.key(p, wordMetrics), majorMap, d)

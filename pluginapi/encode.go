@@ -1,6 +1,9 @@
 package pluginapi
 
-import "math"
+import (
+	"math"
+	"math/bits"
+)
 
 // AppendInput appends the input of one call to dst: the snapshot and, for OpAllocate, the shards that need a home. It
 // makes no allocation once dst is large enough and tags and metrics are in the order of SortTags. The same
@@ -115,13 +118,13 @@ func appendColumn(dst []byte, column []uint32, nodes int) []byte {
 }
 
 func (n *Node) append(dst []byte) []byte {
-	load := n.Load.fields()
-	figures := uint64(min(len(n.Metrics), 1))
-	for _, f := range load {
-		if f.figure.Known {
-			figures++
+	var known uint32 // a bit for each figure
+	for i := range loadFigures {
+		if n.Load.figure(i).Known {
+			known |= 1 << i
 		}
 	}
+	figures := uint64(bits.OnesCount32(known) + min(len(n.Metrics), 1))
 	keys := uint64(7)
 	for _, there := range [...]bool{figures > 0, len(n.Tags) > 0, n.Zone != "", !n.Coord.IsZero()} {
 		if there {
@@ -132,17 +135,15 @@ func (n *Node) append(dst []byte) []byte {
 	dst = appendText(appendText(dst, "addr"), n.Addr)
 	if figures > 0 {
 		dst = appendHead(appendText(dst, "load"), majorMap, figures)
-		for i, f := range load {
-			if i == figuresBeforeMetrics && len(n.Metrics) > 0 {
-				dst = appendHead(appendText(dst, "metrics"), majorMap, uint64(len(n.Metrics)))
-				for _, m := range inKeyOrder(n.Metrics) {
-					dst = appendUint(appendText(dst, m.Name), m.Value)
-				}
-			}
-			if f.figure.Known {
-				dst = appendUint(appendText(dst, f.key), f.figure.Value)
+		const beforeMetrics = 1<<figuresBeforeMetrics - 1
+		dst = n.Load.appendFigures(dst, known&beforeMetrics)
+		if len(n.Metrics) > 0 {
+			dst = appendHead(appendText(dst, "metrics"), majorMap, uint64(len(n.Metrics)))
+			for _, m := range inKeyOrder(n.Metrics) {
+				dst = appendUint(appendText(dst, m.Name), m.Value)
 			}
 		}
+		dst = n.Load.appendFigures(dst, known&^beforeMetrics)
 	}
 	dst = appendText(appendText(dst, "name"), n.Name)
 	if len(n.Tags) > 0 {
@@ -167,8 +168,18 @@ func (n *Node) append(dst []byte) []byte {
 	return appendText(appendText(dst, "incarnation"), n.Incarnation)
 }
 
+// appendFigures appends those whose bit is set.
+func (l *NodeLoad) appendFigures(dst []byte, set uint32) []byte {
+	for ; set != 0; set &= set - 1 {
+		i := bits.TrailingZeros32(set)
+		dst = appendUint(appendText(dst, loadKeys[i].name), l.figure(i).Value)
+	}
+	return dst
+}
+
 const (
-	loadFigures = 22 // the number of fields of NodeLoad
+	loadFigures         = 22 // the number of fields of NodeLoad
+	figuresBeforeShards = 11
 
 	// How many figures of a node, and columns of the shards, have a key that sorts before "metrics".
 	figuresBeforeMetrics = 13

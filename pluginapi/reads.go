@@ -210,11 +210,8 @@ func (p *Parts) copyNode(to, from *Node) {
 	copyIf(p.tags, &to.Tags, &from.Tags)
 	copyIf(p.coord, &to.Coord, &from.Coord)
 	copyIf(p.metrics, &to.Metrics, &from.Metrics)
-	if len(p.figures) > 0 {
-		all, kept := from.Load.fields(), to.Load.fields()
-		for _, i := range p.figures {
-			*kept[i].figure = *all[i].figure
-		}
+	for _, i := range p.figures {
+		*to.Load.figure(i) = *from.Load.figure(i)
 	}
 }
 

@@ -47,7 +47,8 @@ type rig struct {
 	index uint64
 	term  uint64
 
-	modules *modules // if set, it answers the calls
+	modules    *modules // if set, it answers the calls
+	mostShards int      // what the strategy offers otherwise
 }
 
 func newRig(t testing.TB, cfg Config) *rig {
@@ -113,7 +114,7 @@ func (r *rig) answer(cmds []Command) []Command {
 	}
 	all := cmds
 	for asks := of[AskStrategy](cmds); len(asks) > 0; {
-		ev := StrategyAnswered{Ask: asks[0].Ask}
+		ev := StrategyAnswered{Ask: asks[0].Ask, MostShards: r.mostShards}
 		if asks[0].Op == pluginapi.OpAllocate {
 			ev.Homes, _ = answer(asks[0].Spec).Allocate(asks[0].Input, asks[0].Shards)
 		} else {
