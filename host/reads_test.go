@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/simulator/sample"
 	"github.com/droverhq/drover/pluginapi"
+	examples "github.com/droverhq/drover/plugins-examples"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -60,6 +61,29 @@ func TestDeclaredInputsCostLessAndReplay(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestThePartialRecordOfAPolicyReplays(t *testing.T) {
+	eachLanguage(t, func(t *testing.T, l examples.Language) {
+		if l.Name != "c" {
+			return
+		}
+		s := load(t, host.Compiler, buildTemplate(t, l), host.Limits{})
+		in := realCluster(100, 1, "other")
+		got := s.Call(t.Context(), pluginapi.OpRebalance, in, nil, 0)
+		require.NotEmpty(t, got.Plan.Moves)
+		require.True(t, got.Record.Partial)
+		require.Less(t, len(got.Record.Input), len(pluginapi.AppendInput(nil, pluginapi.OpRebalance, in, nil))/4)
+		again, err := s.Replay(t.Context(), got.Record.Input, 0)
+		require.NoError(t, err)
+		require.Equal(t, []any{got.Record.Output, got.Record.Fuel}, []any{again.Record.Output, again.Record.Fuel})
+	})
+}
+
+// The terms of this policy name no load in the warm-up, whose input is short, and later the bytes.
+func TestAPolicyMayNotNameALoadLater(t *testing.T) {
+	s := load(t, host.Compiler, host.Link(fixture(t, "search/later"), fixture(t, "search/search")), host.Limits{})
+	require.ErrorContains(t, s.Rebalance(t.Context(), cluster(2, 100)).Err, `"load.bytes"`)
 }
 
 func TestEachTypeHasAWholeRecordEveryMinute(t *testing.T) {

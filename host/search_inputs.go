@@ -18,7 +18,11 @@ func (s *Strategy) appendTermsInput(dst []byte, snap *pluginapi.Snapshot) []byte
 		return pluginapi.AppendInput(dst, pluginapi.OpRebalance, snap, nil)
 	}
 	bare := pluginapi.Snapshot{Nodes: snap.Nodes, Candidates: snap.Candidates, Owners: snap.Owners, Config: snap.Config}
-	return pluginapi.PartsOf(labels...).AppendInput(dst, pluginapi.OpRebalance, &bare, nil)
+	bare = pluginapi.PartsOf(labels...).Narrow(&bare)
+	for i := range bare.Nodes {
+		bare.Nodes[i].Version = ""
+	}
+	return pluginapi.AppendInput(dst, pluginapi.OpRebalance, &bare, nil)
 }
 
 // appendSearchInput appends the input of a search: the whole one, without what the terms replace or do not name.

@@ -45,7 +45,7 @@ func TestRecordedCallKeepsItsInput(t *testing.T) {
 		require.NotNil(t, shown.Decision)
 		again, err := snapshotfile.Parse(shown.Input)
 		require.NoError(t, err)
-		require.Equal(t, e.Record.Input, pluginapi.AppendInput(nil, again.Op, &again.Snapshot, again.Shards))
+		require.Equal(t, e.Record.Input, s.Call(t.Context(), again.Op, &again.Snapshot, again.Shards, 0).Record.Input)
 
 		path := filepath.Join(t.TempDir(), "call.toml")
 		require.NoError(t, saveCall(path, e.Record, in))
@@ -53,6 +53,6 @@ func TestRecordedCallKeepsItsInput(t *testing.T) {
 		require.NoError(t, err)
 		snap, err = saved[0].Cluster.Snapshot()
 		require.NoError(t, err)
-		require.Equal(t, e.Record.Input, pluginapi.AppendInput(nil, op, snap, shards))
+		require.Equal(t, e.Record.Input, s.Call(t.Context(), op, snap, shards, 0).Record.Input)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
-	"github.com/droverhq/drover/internal/simulator/sample"
+	inputs "github.com/droverhq/drover/internal/simulator/sample"
 	"github.com/droverhq/drover/strategies"
 )
 
@@ -21,7 +21,7 @@ func TestReplayWithAndWithoutDeclarations(t *testing.T) {
 	for _, option := range []host.StrategyOption{host.WithName("new"), host.WithoutDeclaration()} {
 		s, err := rt.Load(t.Context(), wasm, host.Limits{Budget: replayBudget}, nil, host.WithRecorder(keep), option)
 		require.NoError(t, err)
-		in := sample.Input(10, 100_000, func(i int) int { return i % 9 })
+		in := inputs.Input(10, 100_000, func(i int) int { return i % 9 })
 		for range 2 {
 			require.NoError(t, s.Rebalance(t.Context(), in).Err)
 		}
