@@ -38,10 +38,10 @@ var builtins = [...]struct {
 	module []byte
 	native pluginapi.Strategy
 }{
-	{"balanced", balancedModule, balanced.Strategy{}},
-	{"hash", hashModule, hash.Strategy{}},
-	{"leastshard", leastshardModule, leastshard.Strategy{}},
-	{"rendezvous", rendezvousModule, rendezvous.Strategy{}},
+	{"balanced", balancedModule, balanced.Declared{}},
+	{"hash", hashModule, hash.Declared{}},
+	{"leastshard", leastshardModule, leastshard.Declared{}},
+	{"rendezvous", rendezvousModule, rendezvous.Declared{}},
 }
 
 // digests are those of builtins. Hashing their megabytes takes tens of milliseconds.

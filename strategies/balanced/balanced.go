@@ -121,8 +121,11 @@ func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return goal, nil
 }
 
+// Declared is Strategy with its declaration, which a type that embeds Strategy must not inherit.
+type Declared struct{ Strategy }
+
 // Reads implements pluginapi.Reader.
-func (Strategy) Reads(pluginapi.Config) []string {
+func (Declared) Reads(pluginapi.Config) []string {
 	return []string{
 		"standby", "standby2", "joining", "load.age", "load.bytes", "load.rate", "load.rate_fast", "load.rate_slow",
 		"load.work", "load.metrics", "nodes.load",
@@ -130,7 +133,7 @@ func (Strategy) Reads(pluginapi.Config) []string {
 }
 
 // MostShards implements pluginapi.BulkAllocator.
-func (Strategy) MostShards() int { return 4096 }
+func (Declared) MostShards() int { return 4096 }
 
 // Allocate implements pluginapi.Strategy: the largest shards first, each to the node that it overloads least.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {

@@ -25,11 +25,14 @@ func (Strategy) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return pluginapi.Goal{Measure: pluginapi.MeasureShards, Hashed: true}, nil
 }
 
+// Declared is Strategy with its declaration, which a type that embeds Strategy must not inherit.
+type Declared struct{ Strategy }
+
 // Reads implements pluginapi.Reader.
-func (Strategy) Reads(pluginapi.Config) []string { return []string{} }
+func (Declared) Reads(pluginapi.Config) []string { return []string{} }
 
 // MostShards implements pluginapi.BulkAllocator.
-func (Strategy) MostShards() int { return pluginapi.MaxAllocation }
+func (Declared) MostShards() int { return pluginapi.MaxAllocation }
 
 // Allocate implements pluginapi.Strategy.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {

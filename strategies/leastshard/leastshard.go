@@ -75,13 +75,16 @@ func (Strategy) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return g, err
 }
 
+// Declared is Strategy with its declaration, which a type that embeds Strategy must not inherit.
+type Declared struct{ Strategy }
+
 // Reads implements pluginapi.Reader.
-func (Strategy) Reads(pluginapi.Config) []string {
+func (Declared) Reads(pluginapi.Config) []string {
 	return []string{"standby", "load.bytes", "nodes.load.shards"}
 }
 
 // MostShards implements pluginapi.BulkAllocator.
-func (Strategy) MostShards() int { return pluginapi.MaxAllocation }
+func (Declared) MostShards() int { return pluginapi.MaxAllocation }
 
 // Allocate implements pluginapi.Strategy: each shard in turn goes to the candidate with the fewest.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {

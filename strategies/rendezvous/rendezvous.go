@@ -43,8 +43,11 @@ func (Strategy) Goal(*pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return pluginapi.Goal{Measure: pluginapi.MeasureShards, Hashed: true, MovesPercent: 100}, nil
 }
 
+// Declared is Strategy with its declaration, which a type that embeds Strategy must not inherit.
+type Declared struct{ Strategy }
+
 // Reads implements pluginapi.Reader.
-func (Strategy) Reads(pluginapi.Config) []string { return []string{"nodes.load.shards"} }
+func (Declared) Reads(pluginapi.Config) []string { return []string{"nodes.load.shards"} }
 
 // Allocate implements pluginapi.Strategy.
 func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {

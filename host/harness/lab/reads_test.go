@@ -13,7 +13,7 @@ import (
 
 // declaring is the built-in hash, but gives the zone of a node as its reason, and fails beyond some shards.
 type declaring struct {
-	hash.Strategy
+	hash.Declared
 	reads []string
 	takes int
 }
@@ -55,13 +55,13 @@ func TestAWrongDeclarationFails(t *testing.T) {
 }
 
 func TestAPartialRecordServesOnlyItsOwnStrategy(t *testing.T) {
-	h, err := host.NewNative("hash", hash.Strategy{}, nil)
+	h, err := host.NewNative("hash", hash.Declared{}, nil)
 	require.NoError(t, err)
 	for shards, want := range map[int]Judgement{100: Agrees, 30_000: NotCompared} {
 		in, err := NewCluster(2, shards).Even().Snapshot()
 		require.NoError(t, err)
 		record := h.Call(t.Context(), pluginapi.OpRebalance, in, nil, 0).Record
-		got, err := Native("other", hash.Strategy{}).Backtest(t.Context(), record, nil)
+		got, err := Native("other", hash.Declared{}).Backtest(t.Context(), record, nil)
 		require.NoError(t, err)
 		require.Equal(t, want, got.Judgement)
 	}

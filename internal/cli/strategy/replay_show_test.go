@@ -21,7 +21,7 @@ import (
 
 // The JSON and the scenario of a record both give a strategy the recorded input.
 func TestRecordedCallKeepsItsInput(t *testing.T) {
-	s, err := host.NewNative("native", leastshard.Strategy{}, nil)
+	s, err := host.NewNative("native", leastshard.Declared{}, nil)
 	require.NoError(t, err)
 	r := rand.New(rand.NewPCG(1, 0))
 	for k := range uint64(10) {

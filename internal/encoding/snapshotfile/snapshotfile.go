@@ -538,7 +538,7 @@ func (p *parser) limits(v any) error {
 	if err != nil {
 		return err
 	}
-	if err := keys("limits", m, "moves", "fuel"); err != nil {
+	if err := keys("limits", m, "moves", "fuel", "memory"); err != nil { // the host sets the last
 		return err
 	}
 	if v, found := m["fuel"]; found {

@@ -8,6 +8,6 @@ import (
 	"github.com/droverhq/drover/strategies/balanced"
 )
 
-func init() { pluginapi.Register(balanced.Strategy{}) }
+func init() { pluginapi.Register(balanced.Declared{}) }
 
 func main() {}

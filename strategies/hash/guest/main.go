@@ -8,6 +8,6 @@ import (
 	"github.com/droverhq/drover/strategies/hash"
 )
 
-func init() { pluginapi.Register(hash.Strategy{}) }
+func init() { pluginapi.Register(hash.Declared{}) }
 
 func main() {}

@@ -8,6 +8,6 @@ import (
 	"github.com/droverhq/drover/strategies/leastshard"
 )
 
-func init() { pluginapi.Register(leastshard.Strategy{}) }
+func init() { pluginapi.Register(leastshard.Declared{}) }
 
 func main() {}

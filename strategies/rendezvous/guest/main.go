@@ -8,6 +8,6 @@ import (
 	"github.com/droverhq/drover/strategies/rendezvous"
 )
 
-func init() { pluginapi.Register(rendezvous.Strategy{}) }
+func init() { pluginapi.Register(rendezvous.Declared{}) }
 
 func main() {}
