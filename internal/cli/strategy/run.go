@@ -257,6 +257,10 @@ func (f *runFlags) recordedInput(cmd *cobra.Command) (input []byte, err error) {
 	}
 	err = choice.each(func(e records.Entry, _, _ int) error {
 		input = bytes.Clone(e.Record.Input)
+		if e.Record.Partial {
+			fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning: this record has only the parts of the input that its "+
+				"strategy reads")
+		}
 		return nil
 	})
 	if err == nil && input == nil {

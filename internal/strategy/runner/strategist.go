@@ -445,12 +445,18 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 	d := s.decide(strategy, &a)
 	s.count(&a, d.Calls())
 	out.Homes, out.Plan = d.Homes, d.Plan
-	if strategy.Digest() == a.Spec.Digest { // a native stand-in knows neither the module's release nor its limits
-		out.MostShards = strategy.MostShards()
-	}
+	out.MostShards = offerOf(strategy)
 	out.Record, out.Terms = d.InputDigest, s.termsOf(l, strategy, actual)
 	out.Failure = s.failureFor(l, strategy, a.Input, d.Err)
 	return out, d
+}
+
+// offerOf returns the MostShards of a module. A native stand-in knows neither that module's release nor its limits.
+func offerOf(strategy *host.Strategy) int {
+	if strategy.Digest() == (host.Digest{}) {
+		return 0
+	}
+	return strategy.MostShards()
 }
 
 // decide makes one call of a strategy.

@@ -103,7 +103,7 @@ func (t *Trial) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, e
 	memo.update(a.Op, &d)
 	return coordinator.StrategyAnswered{
 		Ask: a.Ask, Homes: d.Homes, Plan: d.Plan, Failure: s.failureFor(l, strategy, a.Input, d.Err),
-		Terms: s.termsOf(l, strategy, a.Input), MostShards: strategy.MostShards(),
+		Terms: s.termsOf(l, strategy, a.Input), MostShards: offerOf(strategy),
 	}, nil
 }
 
