@@ -14,16 +14,17 @@ import (
 )
 
 // notColumns are the fields of a Snapshot that describe the call, the nodes or moves in progress, and not each shard.
-const notColumns = "Type Revision Now Seed Candidates Busy Joining MaxMoves Fuel Config Memo Stoppable"
+const notColumns = "Type Revision Now Seed Candidates Busy Joining MaxMoves Fuel Memory Config Memo Stoppable"
 
 // inputLists are the functions that go through a part of a strategy's input field by field, each with the fields that
 // it leaves out on purpose.
 var inputLists = []struct{ part, file, function, omits string }{
-	{"Snapshot", "host/harness/lab/cluster.go", "copyOf", "Candidates Fuel"}, // both are set for each call
-	{"Snapshot", "host/harness/lab/text.go", "MarshalJSON", "Fuel"},
+	{"Snapshot", "host/harness/lab/cluster.go", "copyOf", "Candidates Fuel Memory"}, // all are set for each call
+	{"Snapshot", "host/harness/lab/text.go", "MarshalJSON", "Fuel Memory"},
 	{"Snapshot", "host/harness/lab/reshard.go", "reshard", notColumns + " Nodes"}, // names sharding.MaxShards
 	{"Snapshot", "internal/simulator/model/scale.go", "replicasOf", notColumns + " MaxShards Waiting Pinned Load"},
 
+	{"ShardLoads", "pluginapi/reads.go", "NarrowShards", ""},
 	{"ShardLoads", "host/harness/lab/cluster.go", "copyOf", ""},
 	{"ShardLoads", "host/harness/lab/reshard.go", "divideLoads", ""},
 	{"ShardLoads", "host/harness/lab/text.go", "MarshalJSON", ""},
@@ -36,6 +37,7 @@ var inputLists = []struct{ part, file, function, omits string }{
 	{"ShardLoads", "internal/simulator/workload/recorded.go", "load", "Age"},
 	{"ShardLoads", "internal/simulator/sample/sample.go", "Input", "Metrics"},
 
+	{"Node", "pluginapi/reads.go", "copyNode", ""},
 	{"Node", "host/harness/lab/text.go", "nodeTable", ""},
 	{"Node", "internal/simulator/sample/sample.go", "Node", "Tags Metrics"},
 
