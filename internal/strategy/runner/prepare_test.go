@@ -109,17 +109,22 @@ func TestBuiltinAnswersAtOnce(t *testing.T) {
 		require.True(t, ok)
 		b.setFetch(func(digest.Digest) ([]byte, error) { <-gate; return wasm, nil })
 		spec := specOf(wasm)
+		spec.Fuel, spec.Memory = 0, 0 // the defaults, which the pure form is told
 		early := b.ask(t, spec)
 		require.Nil(t, early.Failure)
 		state, _ := b.State(spec)
 		assert.Equal(t, Preparing, state)
 		assert.Equal(t, "native:"+name, b.asked(t, spec))
-		assert.Equal(t, inputDigest(), early.Record)
 		gate <- struct{}{}
 		<-b.loadingOf(spec).done
 		late := b.ask(t, spec)
 		require.Nil(t, late.Failure)
 		assert.Equal(t, early.Homes, late.Homes)
+		assert.NotZero(t, early.Record)
+		assert.Equal(t, late.Record, early.Record, "both get the same input")
+		native, _ := strategies.Native(name)
+		assert.Zero(t, early.MostShards)
+		assert.Equal(t, pluginapi.Declare(native, nil).MostShards, late.MostShards)
 		assert.Equal(t, "test", b.asked(t, spec))
 	}
 }
