@@ -529,3 +529,28 @@ func TestWorkerOnWhichSoundNamesFailIsUnhealthy(t *testing.T) {
 	slot, _ := r.m.state.Registered(r.workers[0].call.Member("t"))
 	assert.Less(t, r.until(func() bool { return len(r.m.state.ConditionsAt(slot)) > 0 }), workerLease)
 }
+
+// It would otherwise stay the emptiest, and get every new name first.
+func TestWorkerOnWhichAllNewNamesFailIsUnhealthy(t *testing.T) {
+	r := newNamedRig(t, nil, "us", "us", "us")
+	r.workers[0].fails = func(uint32) bool { return true }
+	for _, it := range items("n", 12, "") {
+		r.put(it)
+		r.run(time.Second)
+	}
+	for k, w := range r.workers {
+		slot, _ := r.m.state.Registered(w.call.Member("t"))
+		assert.Equal(t, k == 0, len(r.m.state.ConditionsAt(slot)) > 0, w.call.Name)
+	}
+}
+
+func TestNewLeaderFindsAWorkerOnWhichSoundNamesFail(t *testing.T) {
+	r := newNamedRig(t, nil, "us", "us", "us")
+	r.put(items("n", 30, "")...)
+	r.run(2 * time.Minute)
+	r.failOver()
+	r.run(workerLease)
+	r.workers[0].fails = func(uint32) bool { return true }
+	slot, _ := r.m.state.Registered(r.workers[0].call.Member("t"))
+	assert.Less(t, r.until(func() bool { return len(r.m.state.ConditionsAt(slot)) > 0 }), workerLease)
+}

@@ -94,3 +94,15 @@ func TestARestoreOnlyDelaysStarts(t *testing.T) {
 	assert.Less(t, r.until(func() bool { return r.running() == 4 }), 5*time.Second)
 	assert.False(t, slices.ContainsFunc(r.notes, func(n Note) bool { return n.Kind == NoteShardsTimedOut }))
 }
+
+// No stored type dates this restore.
+func TestNewLeaderPausesAfterARestoreOfOnlyNames(t *testing.T) {
+	r := newNamedRig(t, nil, "us")
+	for stage := protocol.RestoreFilling; stage <= protocol.RestoreDone; stage++ {
+		require.Empty(t, r.ask(AdvanceRestore{Body: protocol.Restore{Backup: inc(7), Stage: stage}}).Err)
+	}
+	r.failOver()
+	r.put(protocol.NamedShard{Name: "a"})
+	assert.InDelta(t, 1.5*workerLease.Seconds(), r.until(func() bool { return r.running() == 1 }).Seconds(),
+		workerLease.Seconds()/2)
+}

@@ -31,6 +31,7 @@ const (
 
 type health struct {
 	reported string           // by its last call
+	serves   bool             // that call had a shard that has run for healthGrace
 	worked   bool             // it has run a shard
 	workedAt sharding.Instant // when it first did, or 0 if that was before the term
 

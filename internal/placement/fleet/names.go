@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
@@ -56,10 +57,17 @@ func (f *Fleet) followItem(i uint32) {
 	}
 }
 
-// mayHaveBadData reports whether a name has yet to run for failureWindow, since it last failed or got its data. Its
-// failure then says nothing about a worker. So the failures of one name never add up, even if it has only one worker.
-func (f *Fleet) mayHaveBadData(now sharding.Instant, i uint32) bool {
-	return f.t.Named() && now.Sub(cmp.Or(f.shards.ranAt[i], now)) <= failureWindow
+// hasRunFor reports whether a shard has run for some time, since it last failed or got its data.
+func (f *Fleet) hasRunFor(now sharding.Instant, i uint32, d time.Duration) bool {
+	return now.Sub(cmp.Or(f.shards.ranAt[i], now)) > d
+}
+
+// blamesWorker reports whether a shard's failure counts against its worker. It does not if the shard has lately failed
+// on another one. A name that has yet to run for failureWindow may have bad data, so its first failure counts only
+// against a worker that serves nothing, and its further ones against none.
+func (f *Fleet) blamesWorker(now sharding.Instant, s *session, i uint32, next failure) bool {
+	return len(next.all) == 1 &&
+		(!f.t.Named() || f.hasRunFor(now, i, failureWindow) || next.count == 1 && !s.health.serves)
 }
 
 // Describe adds the names and data of the grants that a call has not listed to its reply, within a budget of bytes. It

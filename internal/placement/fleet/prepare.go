@@ -74,7 +74,7 @@ func (f *Fleet) failPreparation(now sharding.Instant, i uint32, why string) {
 	p.abort = why
 	s := f.sessions[p.target]
 	next := f.shards.failures[i].next(now, s.member.Node, why)
-	if len(next.all) == 1 && !f.mayHaveBadData(now, i) {
+	if f.blamesWorker(now, s, i, next) {
 		s.health.noteFailure(now, why, len(f.t.UnorderedShardsOf(p.target)), true)
 	}
 	f.shards.failures[i], f.shards.ranAt[i] = next, 0

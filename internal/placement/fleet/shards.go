@@ -143,6 +143,9 @@ func (f *Fleet) reviewShards(now sharding.Instant, n uint32, s *session, c *work
 		}
 	}
 	owned := slices.DeleteFunc(t.ShardsOf(n), func(i uint32) bool { return t.Owner(i) != n })
+	s.health.serves = slices.ContainsFunc(owned, func(i uint32) bool {
+		return listed[i] == running && f.hasRunFor(now, i, healthGrace) // a handler counts as started at once
+	})
 	f.discountWaits(now, seen, owned)
 	for _, i := range owned {
 		f.reviewShard(now, s, c, seen, i)
@@ -226,15 +229,14 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 	}
 }
 
-// noteFailure counts a failure against a shard. It also counts against the worker, unless the shard has lately failed
-// on another one, or may have bad data.
+// noteFailure counts a failure against a shard, and perhaps against its worker.
 func (f *Fleet) noteFailure(now sharding.Instant, s *session, c *workerapi.Call, i uint32, reason string) {
 	if f.shards.failures[i].epoch == f.t.Epoch(i) {
 		return
 	}
 	next, since := f.shards.failures[i].next(now, s.member.Node, reason), f.shards.since[i]
 	s.health.troubledAt = now
-	if len(next.all) == 1 && !f.mayHaveBadData(now, i) {
+	if f.blamesWorker(now, s, i, next) {
 		s.health.noteFailure(now, reason, len(c.Running), since != 0 && f.shards.listed[i] == failed)
 	}
 	if since != 0 && next.count > 1 && len(c.Failed)+len(c.Busy) > 1 {
