@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/policy"
 	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/strategies/leastshard"
 )
 
 // roomForFive allows a cost of 55 on a worker, or 1000 if its name is "large".
@@ -40,11 +41,34 @@ func (oneFreePlace) Policy(c *policy.Config) policy.Policy {
 	return p
 }
 
+// shortPlans plans fewer moves than it is offered, like a strategy that saves fuel.
+type shortPlans struct{ leastshard.Strategy }
+
+func (shortPlans) Terms(*pluginapi.Snapshot) (pluginapi.Terms, error) { return pluginapi.Terms{}, nil }
+
+func (s shortPlans) Rebalance(in *pluginapi.Snapshot) (pluginapi.Plan, error) {
+	plan, err := s.Strategy.Rebalance(in)
+	plan.Moves = plan.Moves[:min(len(plan.Moves), 150)]
+	return plan, err
+}
+
+func TestLargePlansOfAWorkerTypeFollowEachOtherAtOnce(t *testing.T) {
+	r := newWorkerRig(t, 3000, nil)
+	r.readTerms()
+	spec := specOf("short plans")
+	spec.MovesPass = 0
+	require.Empty(t, r.ask(SwapStrategy{Type: "t", Spec: spec}).Err)
+	r.establish(1)
+	w := r.add("")
+	assert.Less(t, r.until(func() bool { return w.shards() >= 1400 }), 5*time.Second)
+}
+
 // namedPolicies are strategies that modules runs with a memo.
 var namedPolicies = map[[32]byte]pluginapi.Strategy{
 	specOf("five").Digest: policy.Strategy[roomForFive]{}, specOf("five too").Digest: policy.Strategy[roomForFive]{},
 	specOf("cost").Digest:           policy.Strategy[evenCost]{},
 	specOf("one free place").Digest: policy.Strategy[oneFreePlace]{},
+	specOf("short plans").Digest:    shortPlans{},
 }
 
 // newLimitedRig has 4 shards on each of the workers w1, w2 and w3. Each costs 10.

@@ -22,7 +22,8 @@ import (
 //	                     └──── how long it took ───┘
 //
 // A strategy that has taken all that it was offered is asked for more as soon as the queue is empty, unless it moves
-// shards that it has moved before.
+// shards that it has moved before. For a worker type, any plan of over RepeatedMoves counts as that, because a strategy
+// may have stopped to save fuel. Those shards keep their load while they move, so there is nothing to wait for.
 //
 // Copies of large shards can fill the window for hours, while a node becomes overloaded. So a plan that waits for
 // copies is replaced after StalePlan, and moves that copy nothing go first and do not wait for them. Their time
@@ -219,7 +220,7 @@ func (r *rebalancer) enqueue(c *Call, d protocol.Decision, intents []Intent, ful
 	switch {
 	case slices.ContainsFunc(r.queue, func(in Intent) bool { return r.moved.Has(in.Shard) }):
 		r.queue = r.queue[:min(len(r.queue), RepeatedMoves)]
-	case full && len(r.queue) > 0:
+	case full && len(r.queue) > 0, r.view.Fleet != nil && len(r.queue) > RepeatedMoves:
 		r.resume = c.trigger
 	}
 	if !c.resumes {
