@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"io"
@@ -95,7 +94,7 @@ func (q *request) serve(
 				return q.detach(res)
 			}
 			if unread && q.hasExpect() {
-				q.respondDirectly(res)
+				forward.RespondDirectly(q.w, q.in, clientOf(q.in), res)
 			}
 			incomplete, unframed = true, res.ContentLength < 0 && !q.in.ProtoAtLeast(1, 1)
 			if unframed { // only a reset tells the client that it has broken off
@@ -126,44 +125,6 @@ func (q *request) isRepeatable() bool {
 
 // hasExpect reports whether the sender, a client or an entry node, may wait for 100 Continue.
 func (q *request) hasExpect() bool { return q.in.ProtoAtLeast(1, 1) && q.in.Header.Get("Expect") != "" }
-
-// respondDirectly writes the connection's last response without the ResponseWriter, and ends the handler. From Go 1.27,
-// the ResponseWriter of a request with Expect waits for a pending read of the body, whose sender may in turn wait for
-// the response. Interrupting that read would lose the rest of the body.
-func (q *request) respondDirectly(res *http.Response) {
-	defer res.Body.Close()
-	q.w.WriteHeader(res.StatusCode) // it is never flushed, but keeps a later read from sending 100 Continue
-	if res.Trailer == nil {
-		res.Trailer = http.Header{} // the end of the body fills it
-	}
-	w := bufio.NewWriter(clientOf(q.in))
-	out := http.Response{
-		ProtoMajor: 1, ProtoMinor: 1, StatusCode: res.StatusCode, Header: res.Header, Trailer: res.Trailer, Close: true,
-		ContentLength: res.ContentLength, Body: flushingBody{res.Body, w},
-	}
-	if q.in.Method == http.MethodHead {
-		out.Request = q.in
-	} else if res.ContentLength < 0 {
-		out.TransferEncoding = []string{"chunked"}
-	}
-	if out.Write(struct{ io.Writer }{w}) == nil { // w.ReadFrom would read into the buffer that the body flushes
-		_ = w.Flush() // the client may be gone
-	}
-	panic(http.ErrAbortHandler)
-}
-
-// flushingBody sends what has been written before it waits for more.
-type flushingBody struct {
-	io.ReadCloser
-	w *bufio.Writer
-}
-
-func (f flushingBody) Read(b []byte) (int, error) {
-	if err := f.w.Flush(); err != nil {
-		return 0, err
-	}
-	return f.ReadCloser.Read(b)
-}
 
 // answerExpect sends 100 Continue if the body is wanted and its sender waits for that. Only the first call counts, so
 // it cannot use w at the same time as the response.

@@ -117,6 +117,13 @@ func (r *Router) dial(ctx context.Context, network, address string) (net.Conn, e
 	return r.conns.add(raw, address, r.cfg.IdleTimeout), nil
 }
 
+type clientKey struct{}
+
+// withClient gives each request its connection.
+func withClient(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, clientKey{}, c)
+}
+
 type listener struct {
 	net.Listener
 	router *Router

@@ -24,7 +24,8 @@ var failures = [...]struct {
 }{
 	errInterrupted: {"interrupted", http.StatusBadGateway, "the server did not answer, and may have run the request"},
 	errTimeout:     {"timeout", http.StatusGatewayTimeout, "the request timed out, and the server may have run it"},
-	errUnavailable: {"unavailable", http.StatusServiceUnavailable, "no server is available: try again"},
+	errUnavailable: {"unavailable", http.StatusServiceUnavailable,
+		"no server is available: try again, or see why with drover shard explain"},
 	errOverloaded:  {"overloaded", http.StatusServiceUnavailable, "too many requests are waiting: try again later"},
 	errBadRequest:  {"bad_request", http.StatusBadRequest, "the request is malformed or incomplete"},
 	errUnknownName: {"unknown_name", http.StatusNotFound, "no shard has this name: check it, or put it first"},

@@ -76,9 +76,24 @@ func (r *Router) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 	}
 	proxy := httputil.ReverseProxy{
 		Rewrite: q.rewrite, Transport: q, ErrorHandler: q.fail, ErrorLog: quiet, BufferPool: forward.Buffers,
-		FlushInterval: flushDelay,
+		FlushInterval: flushDelay, ModifyResponse: q.respondIfUploading,
+	}
+	if in.Header["Upgrade"] != nil {
+		w = upgrader{w}
 	}
 	proxy.ServeHTTP(w, in)
+}
+
+// expectsAndUploads reports whether, from Go 1.27, the ResponseWriter may wait for a read of the body.
+func (q *request) expectsAndUploads() bool {
+	return q.upload != nil && q.in.ProtoAtLeast(1, 1) && q.in.Header.Get("Expect") != ""
+}
+
+func (q *request) respondIfUploading(res *http.Response) error {
+	if q.expectsAndUploads() && res.StatusCode != http.StatusSwitchingProtocols {
+		forward.RespondDirectly(q.w, q.in, q.in.Context().Value(clientKey{}).(io.Writer), res)
+	}
+	return nil
 }
 
 // readBody buffers the body if there is room. One of unknown length is read until it ends or proves too large.
@@ -243,7 +258,7 @@ func (q *request) fail(w http.ResponseWriter, out *http.Request, err error) {
 	if out.Context().Err() != nil { // the client has gone
 		panic(http.ErrAbortHandler)
 	}
-	if q.upload != nil && q.in.Header.Get("Expect") != "" { // from Go 1.27, the answer waits for a read of the body
+	if q.expectsAndUploads() {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(responseGrace)) // HTTP/1 always supports it
 	}
 	f, _ := errors.AsType[failure](err)

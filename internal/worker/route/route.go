@@ -100,6 +100,7 @@ func (r *Router) Run(leave, abort context.Context, clients, status net.Listener)
 	serve := func(l net.Listener, h http.Handler) *httpstop.Server {
 		s := httpstop.New(&http.Server{
 			Handler: h, ErrorLog: quiet, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: headerTimeout,
+			ConnContext: withClient,
 		})
 		tasks.Go(func() {
 			if err := s.Serve(listener{l, r}); err != nil {

@@ -95,17 +95,40 @@ func TestClientThatPausesItsUploadLearnsOfAFailure(t *testing.T) {
 	}
 }
 
-// This takes real time, because virtual time stands still while net/http waits for its lock.
-func TestClientThatPausesAfterContinueLearnsOfAFailure(t *testing.T) {
+func TestBytesBeforeAnUpgradeArrive(t *testing.T) {
+	inWorld(t, func(w *world) {
+		got := make(chan string, 1)
+		w.serve("a:1", func(rw http.ResponseWriter, _ *http.Request) {
+			c, _, _ := rw.(http.Hijacker).Hijack()
+			defer c.Close()
+			io.WriteString(c, "HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+			line, _ := bufio.NewReader(c).ReadString('\n')
+			got <- line
+		})
+		w.own(onA)
+		w.exchange("GET /k/x HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nearly\n")
+		assert.Equal(w, "early\n", <-got)
+	})
+}
+
+// answersToPausedUpload returns all that a client reads after it has sent Expect and the start of a body. It takes real
+// time, because virtual time stands still while net/http waits for its lock.
+func answersToPausedUpload(t *testing.T, response string) string {
 	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		io.CopyN(io.Discard, r.Body, int64(len("start")))
 		c, _, _ := http.NewResponseController(rw).Hijack()
-		c.Close()
+		defer c.Close()
+		if response != "" {
+			io.WriteString(c, response)
+			io.Copy(io.Discard, c)
+		}
 	}))
 	defer server.Close()
 	r := New(testConfig(t, "n1:1"))
 	r.table.revision, r.table.shards = 1, []target{{address: server.Listener.Addr().String()}}
-	router := httptest.NewServer(r)
+	router := httptest.NewUnstartedServer(r)
+	router.Config.ConnContext = withClient
+	router.Start()
 	defer router.Close()
 	c, err := net.Dial("tcp", router.Listener.Addr().String())
 	require.NoError(t, err)
@@ -114,5 +137,14 @@ func TestClientThatPausesAfterContinueLearnsOfAFailure(t *testing.T) {
 	io.WriteString(c, "POST /k/x HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 9000000\r\n\r\nstart")
 	answers, err := io.ReadAll(c)
 	assert.NoError(t, err)
-	assert.Contains(t, string(answers), "HTTP/1.1 502")
+	return string(answers)
+}
+
+func TestClientThatPausesAfterContinueLearnsOfAFailure(t *testing.T) {
+	assert.Contains(t, answersToPausedUpload(t, ""), "HTTP/1.1 502")
+}
+
+func TestClientThatPausesAfterContinueGetsAnEarlyResponse(t *testing.T) {
+	assert.Regexp(t, `(?s)HTTP/1.1 413 .*\r\n\r\nlarge$`,
+		answersToPausedUpload(t, "HTTP/1.1 413 No\r\nContent-Length: 5\r\n\r\nlarge"))
 }
