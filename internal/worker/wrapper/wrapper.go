@@ -40,6 +40,7 @@ type Config struct {
 type wrapper struct {
 	Config
 	leave      <-chan struct{} // closed when the worker is told to stop
+	abort      context.Context // ends when it is to stop without a handoff
 	log        *slog.Logger
 	warnings   logging.Limiter
 	supervisor *supervisor.Client
@@ -50,7 +51,7 @@ type wrapper struct {
 
 // Run works until leave ends, and then hands off its shards. The end of abort stops them without a handoff.
 func Run(leave, abort context.Context, c Config) (err error) {
-	w := &wrapper{Config: c, leave: leave.Done(), shards: map[*worker.Shard]struct{}{}}
+	w := &wrapper{Config: c, leave: leave.Done(), abort: abort, shards: map[*worker.Shard]struct{}{}}
 	w.log = c.Worker.Logger.With("type", c.Worker.Type, "worker", c.Worker.Name)
 	w.warnings.Every = 10 * time.Second
 	hook := &hook{wrapper: w, changes: make(chan change)}
@@ -175,6 +176,7 @@ func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
 		select {
 		case result := <-job.Done:
 			switch {
+			case w.abort.Err() != nil: // Run has ended the program, and says so
 			case result.Due && ctx.Err() == nil:
 				w.warn("the programs are stopped until the lease is renewed", shard)
 			case result.Failure != "" && ctx.Err() == nil:

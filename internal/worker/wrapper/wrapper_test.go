@@ -50,6 +50,10 @@ type node struct {
 }
 
 func start(t *testing.T, c Config, script string) *node {
+	return startAbortable(t, context.Background(), slog.DiscardHandler, c, script)
+}
+
+func startAbortable(t *testing.T, abort context.Context, log slog.Handler, c Config, script string) *node {
 	n := &node{t: t, dir: t.TempDir()}
 	t.Setenv("DIR", n.dir)
 	server := httptest.NewServer(n)
@@ -57,12 +61,13 @@ func start(t *testing.T, c Config, script string) *node {
 	require.NoError(t, err)
 	c.Program, c.Supervisor = []string{"/bin/sh", "-c", script}, []string{self, "supervise"}
 	c.Worker = worker.Config{
-		Addresses: []string{server.URL}, Type: "camera", Name: "w1", Logger: slog.New(slog.DiscardHandler),
+		Addresses: []string{server.URL}, Type: "camera", Name: "w1", Logger: slog.New(log),
 	}
 	left := make(chan error)
-	go func() { left <- Run(t.Context(), context.Background(), c) }()
+	go func() { left <- Run(t.Context(), abort, c) }()
 	t.Cleanup(func() {
-		assert.NoError(t, <-left)
+		err := <-left
+		assert.Equal(t, abort.Err() != nil, err != nil, "only an abort is an error: %v", err)
 		server.Close()
 	})
 	return n
@@ -155,4 +160,22 @@ func TestAHookAndItsChecksGetNamesAndData(t *testing.T) {
 	n.untilFile("set", oddName+"\t13\tnull\n")
 	n.untilFile("health", oddName+"\t13\tnull\n")
 	n.until(func(c workerapi.Call) bool { return slices.Equal(c.Load["cost"], []float64{2}) })
+}
+
+func TestAnAbortBlamesNoLease(t *testing.T) {
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	require.NoError(t, err)
+	t.Cleanup(func() { // after the worker has ended
+		text, _ := os.ReadFile(log.Name())
+		assert.NotContains(t, string(text), "until the lease is renewed")
+		log.Close()
+	})
+	abort, cancel := context.WithCancel(context.Background())
+	n := startAbortable(t, abort, slog.NewTextHandler(log, nil), Config{}, `echo $$ >"$DIR/pid"; exec sleep 600`)
+	n.list(true, 1, "1")
+	n.until(func(c workerapi.Call) bool { return len(c.Running) == 1 && strings.HasSuffix(n.read("pid"), "\n") })
+	pid, err := strconv.Atoi(strings.TrimSpace(n.read("pid")))
+	require.NoError(t, err)
+	cancel()
+	n.until(func(workerapi.Call) bool { return syscall.Kill(pid, 0) != nil })
 }
