@@ -3,7 +3,9 @@
 package e2e
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -42,14 +44,18 @@ func TestDatabaseBinding(t *testing.T) {
 	require.Contains(t, heir.log(), lost)
 	require.Contains(t, heir.log(), "drover cluster adopt")
 
+	config := filepath.Join(t.TempDir(), "node.toml")
+	const named = "[[type]]\nname = 'camera'\nentity = 'worker'\nworker.named = true\n"
+	require.NoError(t, os.WriteFile(config, []byte(readWhole(t, heir.config)+named), 0o600))
 	adopt := func(flags ...string) (string, error) {
-		args := append([]string{"cluster", "adopt", heir.config, "--set", "postgres.url=" + server.URL}, flags...)
+		args := append([]string{"cluster", "adopt", config, "--set", "postgres.url=" + server.URL}, flags...)
 		out, err := exec.CommandContext(t.Context(), drover, args...).CombinedOutput()
 		return string(out), err
 	}
 	said, err := adopt()
 	require.Error(t, err)
 	require.Contains(t, said, "nothing was changed")
+	require.Contains(t, said, "the names of camera are not in the database")
 	require.Regexp(t, `counter +\d.* ok\n`, said)
 	said, err = adopt("--confirm", "--json")
 	require.NoError(t, err, said)

@@ -300,8 +300,11 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 		path = "the backup"
 	}
 	return command.Table(to, func(row func(...string)) {
-		rows := command.Counted(int(s.Rows), "row")
-		row(fmt.Sprintf("%s %s: %s, %s", path, verdict, rows, command.ByteSize(s.Bytes)))
+		size := fmt.Sprintf("%s, %s", command.Counted(int(s.Rows), "row"), command.ByteSize(s.Bytes))
+		if s.Rows == 0 && len(s.Types) == 0 && len(s.Lists) > 0 {
+			size = "only names of shards"
+		}
+		row(fmt.Sprintf("%s %s: %s", path, verdict, size))
 		row("  backup", fmt.Sprintf("%s of %s, epochs up to %d", s.ID, r.Began, s.Epoch))
 		if r.Cluster != "" {
 			row("  cluster", r.Cluster)

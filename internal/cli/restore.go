@@ -214,7 +214,7 @@ func tellRestored(
 			"restore it from an earlier backup with --type %[1]s\n", t)
 	}
 	err := tellBackup(cmd.OutOrStdout(), asJSON, path, verdict, sum)
-	if sum.Purged == 0 && !asJSON { // the JSON has the count
+	if sum.Purged == 0 && len(sum.Types) > 0 && !asJSON { // the JSON has the count
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover: no later purge is recorded beside the backup; the node has applied "+
 			"those in its backup.to, if it has one")
 	}

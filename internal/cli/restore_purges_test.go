@@ -15,6 +15,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/datamodel/keeper"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/backup/location"
 	"github.com/droverhq/drover/sharding"
@@ -74,4 +75,19 @@ func TestRestoreOfSomeTypesAsksForItsHold(t *testing.T) {
 	assert.Empty(t, n.Calls())
 	out, code = against(n, "cluster", "restore", path, "--type", "cart", "--hold")
 	assert.Zero(t, code, out)
+}
+
+func TestRestoreOfOnlyNamesMentionsNoRowsOrPurges(t *testing.T) {
+	var file bytes.Buffer
+	w, err := backup.NewWriter(&file, backup.Head{ID: sharding.NewIncarnation(), Lists: []backup.List{
+		{Type: "camera", Count: 1, Names: []backup.Name{{NamedShard: protocol.NamedShard{Name: "oslo"}}}},
+	}})
+	require.NoError(t, err)
+	require.NoError(t, w.End())
+	path := filepath.Join(t.TempDir(), "names.backup")
+	require.NoError(t, os.WriteFile(path, file.Bytes(), 0o600))
+	out, code := against(&httpapitest.Node{}, "cluster", "restore", path)
+	require.Zero(t, code, out)
+	assert.Contains(t, out, "camera, 1 name")
+	assert.NotRegexp(t, `0 rows|no later purge`, out)
 }

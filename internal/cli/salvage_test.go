@@ -65,3 +65,11 @@ func TestSalvageRefuses(t *testing.T) {
 		assert.NoFileExists(t, file)
 	}
 }
+
+func TestSalvageSaysThatItLacksNames(t *testing.T) {
+	var out strings.Builder
+	file := filepath.Join(t.TempDir(), "state.backup")
+	args := []string{"cluster", "salvage", file, "--from", stoppedStore(t)}
+	require.Zero(t, run(args, strings.NewReader(""), &out, &out), out.String())
+	assert.Contains(t, out.String(), "it lacks any names of shards")
+}
