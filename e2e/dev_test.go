@@ -234,6 +234,40 @@ persistence = "embedded"
 	s.interrupt()
 }
 
+// An edit of a strategy is active before its search ends, and reaches the file in node.toml only after that.
+func TestDevSwapsAStrategyBeforeItsSearch(t *testing.T) {
+	beside(t)
+	lookPath(t, "clang")
+	home := filepath.Join(t.TempDir(), "mine")
+	cli(t, "strategy", "new", home, "--lang", "c", "--handwritten")
+	read := func(name string) string { return readWhole(t, filepath.Join(home, name)) }
+	source, rules := read("strategy.c"), read("Makefile")
+	s := startDev(t, home, 1)
+	s.await("The cluster is up")
+	tested := read("mine.wasm")
+	active := func() string { return cli(t, "strategy", "list", "--address", s.http) }
+
+	s.save("Makefile", rules+"UNIT_TESTS = echo waiting; sleep 600\n")
+	s.await(`\[test\] waiting`)
+	s.save("strategy.c", strings.Replace(source, `"mine"`, `"edited"`, 1))
+	s.await("stopped the tests in the background")
+	s.await("deployed in")
+	eventually(t, "the edit is active", func() error {
+		if !strings.Contains(active(), "edited") {
+			return errNotYet
+		}
+		return nil
+	})
+	s.save("Makefile", rules+"UNIT_TESTS = false\n")
+	s.await("The tests have failed")
+	require.True(t, tested == read("mine.wasm"))
+
+	s.save("Makefile", rules)
+	s.await("All tests have passed")
+	require.True(t, strings.Contains(read("mine.wasm"), "edited"))
+	s.interrupt()
+}
+
 // The nodes wait for the first build that succeeds, and a later one swaps the module.
 func TestDevSwapsAModule(t *testing.T) {
 	beside(t)

@@ -66,8 +66,10 @@ func TestLongInstalledWithoutACheckout(t *testing.T) {
 	a.terminate()
 
 	run("off", "drover strategy new mine --lang go")
+	assert.Contains(t, run("off", "make -C mine"), "0 failed")
+	run("off", "drover strategy vendor mine --harness")
 	dependencies := "file://" + filepath.Join(cached, "cache", "download") // without Drover itself
-	assert.Contains(t, run(dependencies, "make -C mine"), "0 failed")
+	assert.Regexp(t, `(?s)ok\s+example.org/mine.*0 failed`, run(dependencies, "make -C mine"))
 }
 
 // publish lays a folder out as a module proxy that has this tree as its only version. The tree has to keep the rules

@@ -16,6 +16,11 @@ import (
 //go:embed all:project c/drover.h c/policy.h rust/drover assemblyscript/drover.ts assemblyscript/policy.ts
 var files embed.FS
 
+// rules is the end of each language's Makefile.
+//
+//go:embed project/rules.mk
+var rules string
+
 //go:embed search/search.wasm
 var search []byte
 
@@ -31,16 +36,24 @@ type Language struct {
 	sdk fs.FS // reads the input and writes the answer; nil for Go, whose library is part of this module
 	at  string
 	to  string // its place in a project
+
+	harness bool
+}
+
+// WithHarness returns the language with projects that also have the test harness and a test. Only Go has them.
+func (l Language) WithHarness() Language {
+	l.harness = true
+	return l
 }
 
 // Languages returns those that a new project can be in.
 func Languages() []Language {
 	return []Language{
-		{"go", "Go", "strategy.go", nil, "", "drover"},
-		{"rust", "Rust", "src/lib.rs", files, "rust/drover", "drover"},
-		{"c", "C", "strategy.c", files, "c/drover.h", "drover.h"},
-		{"assemblyscript", "AssemblyScript", "strategy.ts", files, "assemblyscript/drover.ts", "drover.ts"},
-		{"cpp", "C++", "strategy.cc", files, "c/drover.h", "drover.h"},
+		{"go", "Go", "strategy.go", nil, "", "drover", false},
+		{"rust", "Rust", "src/lib.rs", files, "rust/drover", "drover", false},
+		{"c", "C", "strategy.c", files, "c/drover.h", "drover.h", false},
+		{"assemblyscript", "AssemblyScript", "strategy.ts", files, "assemblyscript/drover.ts", "drover.ts", false},
+		{"cpp", "C++", "strategy.cc", files, "c/drover.h", "drover.h", false},
 	}
 }
 
@@ -85,6 +98,7 @@ func (l Language) project(name, drover string, parts ...string) (map[string]stri
 			return nil, err
 		}
 	}
+	project["Makefile"] += fill.Replace(rules)
 	if l.sdk != nil {
 		err := add(l.sdk, l.at, l.to)
 		if policy := "policy" + path.Ext(l.at); err == nil && path.Ext(l.at) != "" { // a second file, beside the first
@@ -92,13 +106,21 @@ func (l Language) project(name, drover string, parts ...string) (map[string]stri
 		}
 		return project, err
 	}
-	library, err := gosource.Of("pluginapi/policy", "host/harness", "strategies/balanced", "strategies/leastshard",
-		"strategies/rendezvous")
+	packages := []string{"pluginapi/policy"}
+	if l.harness {
+		packages = append(packages, "host/harness", "strategies/balanced", "strategies/leastshard", "strategies/rendezvous")
+	}
+	library, err := gosource.Of(packages...)
 	if err != nil {
 		return nil, err
 	}
+	library.Join("pluginapi/policy")
 	for at, text := range library.Files {
 		project[path.Join(l.to, at)] = text
+	}
+	if !l.harness {
+		delete(project, "strategy_test.go")
+		return project, nil
 	}
 	project["go.mod"] += library.Require
 	project["drover/go.mod"] += library.Require

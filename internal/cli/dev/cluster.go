@@ -159,6 +159,7 @@ func (c *cluster) startNode(ctx context.Context, node int) error {
 	if err := os.MkdirAll(c.dataDir(node), 0o700); err != nil {
 		return err
 	}
+	shareCache(ctx, c.dataDir(node))
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err

@@ -16,10 +16,13 @@ import (
 // task is a shell command, and the directory in which it runs.
 type task struct{ dir, line string }
 
+const makeLine = "make -s"
+
 // project says how the code that a configuration names is built and started.
 type project struct {
-	builds  []task        // write the .wasm files of strategies and services
-	modules []config.Type // the services among those
+	builds  []task           // write the .wasm files of strategies and services
+	modules []config.Type    // the services among those
+	drafts  map[task][]draft // of the builds that have a short form
 
 	start  task          // serves the types in served; empty if there are none
 	served []config.Type // those with the first loopback URL's origin
@@ -39,9 +42,11 @@ func exists(dir, name string) bool {
 func findProject(o options, types []config.Type) (p project, err error) {
 	home := filepath.Dir(o.config)
 	var origin string
+	p.drafts = map[task][]draft{}
 	for _, t := range types {
 		if path, is := t.StrategyPath(); is {
 			p.addBuild(filepath.Dir(path))
+			p.addDraft(t.Name, path)
 		}
 		if path, is := config.ModulePath(t.Service); is {
 			p.addBuild(filepath.Dir(path))
@@ -51,8 +56,12 @@ func findProject(o options, types []config.Type) (p project, err error) {
 			origin, p.served = host, append(p.served, t)
 		}
 	}
+	for _, t := range p.modules { // a service is swapped after the whole build
+		path, _ := config.ModulePath(t.Service)
+		delete(p.drafts, task{filepath.Dir(path), makeLine})
+	}
 	if o.build != "" {
-		p.builds = []task{{home, o.build}}
+		p.builds, p.drafts = []task{{home, o.build}}, nil
 	}
 	p.start = task{home, o.start}
 	switch {
@@ -84,7 +93,7 @@ func webCommands(dir string) []string {
 }
 
 func (p *project) addBuild(dir string) {
-	t := task{dir, "make -s"}
+	t := task{dir, makeLine}
 	switch {
 	case exists(dir, "Makefile"):
 	case exists(dir, "package.json"):

@@ -39,6 +39,8 @@ type session struct {
 	front  *front                             // nil if no type is served by a process
 	others map[string]func() (succeeded bool) // stops each command of --also that an edit restarts
 
+	stopTests map[task]func() // ends what a build runs in the background, and waits for that
+
 	up             bool // the nodes have been ready
 	workers        []*launch.Process
 	unwatchWorkers func() // keeps their ends from being reported
@@ -62,7 +64,7 @@ func newSession(o options, out *console) (*session, error) {
 	s := &session{
 		cluster: &cluster{options: o, drover: drover, console: out},
 		built:   map[task][sha256.Size]byte{}, defined: map[string]string{}, recheck: recheckEvery,
-		others: map[string]func() bool{}, synced: map[string]string{},
+		others: map[string]func() bool{}, synced: map[string]string{}, stopTests: map[task]func(){},
 	}
 	s.file, err = s.load(s.settings(0))
 	if errors.Is(err, config.ErrNoFile) {
@@ -207,7 +209,10 @@ func (s *session) rebuild(ctx context.Context) (done []task, ok bool, err error)
 			continue
 		}
 		s.built[t] = digests[t]
-		s.console.say("running %s", t.line)
+		if stop := s.stopTests[t]; stop != nil {
+			stop()
+		}
+		s.console.say("running %s", s.lineOf(t))
 		failure := s.runTask(ctx, t)
 		switch {
 		case ctx.Err() != nil:
@@ -253,7 +258,7 @@ func (s *session) runTask(ctx context.Context, t task) error {
 	defer stop()
 	go s.stopAfterEdit(current, stop, t, s.built[t], s.recheck)
 	if s.front == nil || t != s.project.start {
-		return launch.Run(current, s.shell(t, "build"))
+		return launch.Run(current, s.shell(task{t.dir, s.lineOf(t)}, "build"))
 	}
 	starting, cancel := context.WithTimeout(current, startTimeout)
 	defer cancel()
@@ -305,6 +310,7 @@ func (s *session) awaitCluster(ctx context.Context) error {
 	}
 	if !s.nodesOnly {
 		s.swap(ctx, s.tasks()) // the cluster remembers the modules of the last session
+		s.replaceDrafts(ctx)
 		s.defined = s.definitionsOfCluster(ctx)
 		s.define(ctx, s.file)
 		s.syncNames(ctx)
@@ -394,6 +400,9 @@ func (s *session) deployEdit(ctx context.Context) error {
 			return err
 		}
 		ok = s.swap(ctx, done) && ok
+		for _, t := range done {
+			ok = s.swapDrafts(ctx, t) && ok
+		}
 		s.syncNames(ctx)
 		if err := cmp.Or(s.restartOthers(ctx), s.restartWorkers(ctx)); err != nil {
 			return err
@@ -405,11 +414,13 @@ func (s *session) deployEdit(ctx context.Context) error {
 			s.console.say("The service is down until the next edit.")
 		case !ok && len(done) == 0:
 			s.console.say("The old code keeps serving.")
+		case !ok && len(s.served)+len(s.modules) == 0:
+			s.console.say("The edit is not deployed everywhere; drover strategy list shows what runs.")
 		case !ok:
 			s.console.say("The edit may be deployed only in part; drover service list shows what runs.")
 		case len(s.workers) > 0 && len(done) == 0:
 			s.console.say("restarted the workers in %.1f s", time.Since(began).Seconds())
-		case len(s.served)+len(s.modules) == 0: // the nodes may still reject a strategy
+		case len(s.served)+len(s.modules)+len(s.drafts) == 0: // the nodes may still reject a strategy
 			s.console.say("built in %.1f s", time.Since(began).Seconds())
 		default:
 			s.console.say("deployed in %.1f s", time.Since(began).Seconds())
@@ -490,6 +501,9 @@ func (s *session) output(ctx context.Context, args ...string) (string, error) {
 
 // stop ends all processes. The service outlives the nodes, which need it while they shut down.
 func (s *session) stop(forced context.Context) {
+	for _, stop := range s.stopTests {
+		stop()
+	}
 	s.stopWorkers(forced)
 	for _, stop := range s.others {
 		stop()

@@ -1,6 +1,7 @@
 package strategy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,6 +25,8 @@ type vendorResult struct {
 	Changed bool   `json:"changed"` // whether pluginapi, which git keeps, was different
 	// Backup is where the old directory is kept, if it had files that the new one lacks or changes.
 	Backup string `json:"backup,omitempty"`
+
+	harness bool // whether the directory has the test harness
 }
 
 func newStrategyVendorCommand() *cobra.Command {
@@ -31,25 +34,30 @@ func newStrategyVendorCommand() *cobra.Command {
 		Use:   "vendor [DIR]",
 		Short: "Write Drover's packages into a Go strategy project",
 		Long: `Replace the directory drover/ of a Go project from "drover strategy new" with this release's strategy
-library and test harness. DIR is the project, by default the current directory.
+library. DIR is the project, by default the current directory. To update a project after an upgrade of
+Drover, run this command, followed by "go mod tidy".
 
-Git keeps only the library, so make runs this command in a new clone. To update a project after an
-upgrade of Drover, run it yourself, followed by "go mod tidy".`,
+--harness adds the harness for Go tests, its modules in go.mod, and strategy_test.go unless that exists.
+The project then keeps the harness. Git ignores it, so make runs this command in a new clone.`,
 		Example:           "  drover strategy vendor my-strategy",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
 	}
+	harness := cmd.Flags().Bool("harness", false, "also write the test harness, and a Go test that uses it")
 	asJSON := command.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		res := vendorResult{Dir: filepath.Join(filepath.Join(args...), "drover")}
-		err := res.write()
+		err := res.write(*harness)
 		if err != nil {
 			return err
 		}
 		if *asJSON {
 			return command.WriteJSON(cmd.OutOrStdout(), res)
 		}
-		text := res.Dir + ": wrote the strategy library and the test harness\n"
+		text := res.Dir + ": wrote the strategy library\n"
+		if res.harness {
+			text = res.Dir + ": wrote the strategy library and the test harness\n"
+		}
 		if res.Changed {
 			text += "This release's library differs from the project's. Review the change and commit it.\n"
 		}
@@ -63,7 +71,7 @@ upgrade of Drover, run it yourself, followed by "go mod tidy".`,
 }
 
 // write replaces the directory. It swaps in a complete copy, because make would take a partial one for finished.
-func (r *vendorResult) write() error {
+func (r *vendorResult) write(addHarness bool) error {
 	mark, err := os.ReadFile(filepath.Join(r.Dir, ".gitignore"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -72,7 +80,17 @@ func (r *vendorResult) write() error {
 		return command.UsageError(fmt.Errorf("%s lacks the .gitignore of a generated strategy library", r.Dir),
 			"name a project from drover strategy new --lang go; in an older one, copy drover/ from a new one")
 	}
-	project, err := examples.Languages()[0].Project("my-strategy", "drover")
+	// Git keeps drover/go.mod, so its requirements tell even in a new clone whether the project has the harness.
+	required, _ := os.ReadFile(filepath.Join(r.Dir, "go.mod")) // a missing one is written again
+	language := examples.Languages()[0]
+	r.harness = addHarness || strings.Contains(string(required), "wazero")
+	if r.harness {
+		language = language.WithHarness()
+	}
+	project, err := language.Project("my-strategy", "drover")
+	if err == nil && addHarness {
+		err = addGoTest(filepath.Dir(r.Dir), project)
+	}
 	if err != nil {
 		return err
 	}
@@ -114,7 +132,37 @@ func (r *vendorResult) write() error {
 	return os.RemoveAll(staging)
 }
 
-// hasOnly reports whether each file of a directory is among some files, with the same content.
+// addGoTest gives the project in dir the test of a generated one, and the modules that it needs. It replaces nothing.
+func addGoTest(dir string, generated map[string]string) error {
+	for _, name := range []string{"go.mod", "go.sum", "strategy_test.go"} {
+		old, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil && (name == "go.mod" || !errors.Is(err, os.ErrNotExist)) {
+			return err
+		}
+		text := string(old)
+		if name == "strategy_test.go" {
+			text = cmp.Or(text, generated[name])
+		}
+		for line := range strings.Lines(generated[name]) {
+			switch fields := strings.Fields(line); {
+			case name == "go.mod" && line[0] == '\t' && !strings.Contains(text, fields[0]+" "):
+				text += "\nrequire " + line[1:]
+			case name == "go.sum" && !strings.Contains(text, line):
+				text += line
+			}
+		}
+		if text == string(old) {
+			continue
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasOnly reports whether each file of a directory is among some files, with the same content. A go.mod may
+// lack their requirements.
 func hasOnly(dir string, files map[string]string) bool {
 	same, tree := true, os.DirFS(dir)
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
@@ -123,7 +171,7 @@ func hasOnly(dir string, files map[string]string) bool {
 		}
 		text, err := fs.ReadFile(tree, name)
 		want, known := files[name]
-		same = same && known && string(text) == want
+		same = same && known && (string(text) == want || name == "go.mod" && strings.HasPrefix(want, string(text)))
 		return err
 	})
 	return same && err == nil

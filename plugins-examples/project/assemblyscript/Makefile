@@ -5,19 +5,10 @@ USE = abort=drover/abort,trace=drover/trace,console=drover/console,seed=drover/s
 # Only a policy exports its terms.
 TERMS ?= $(shell grep -qw registerPolicy strategy.ts && echo terms.ts)
 
-.PHONY: all build test compiler
-
-# A node may watch my-strategy.wasm, so only a module that has passed its tests gets that name.
-all: test
-	@cp build/my-strategy.wasm build/tested.wasm && mv build/tested.wasm my-strategy.wasm
-
-build: compiler
-	@mkdir -p build
-	asc strategy.ts $(TERMS) -O3 --runtime stub --use $(USE) -o build/my-strategy.wasm
-	"$(DROVER)" strategy link build/my-strategy.wasm
-
-test: build
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
+define COMPILE
+asc strategy.ts $(TERMS) -O3 --runtime stub --use $(USE) -o build/my-strategy.wasm
+"$(DROVER)" strategy link build/my-strategy.wasm
+endef
 
 compiler:
 	@command -v asc >/dev/null || { echo 'AssemblyScript is needed: npm install (in this folder; npm itself comes with apt-get install npm)'; exit 1; }

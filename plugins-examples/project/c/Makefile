@@ -9,19 +9,10 @@ else
 FLAGS = --target=wasm32-wasi -O2 -mbulk-memory -mexec-model=reactor
 endif
 
-.PHONY: all build test compiler
-
-# A node may watch my-strategy.wasm, so only a module that has passed its tests gets that name.
-all: test
-	@cp build/my-strategy.wasm build/tested.wasm && mv build/tested.wasm my-strategy.wasm
-
-build: compiler
-	@mkdir -p build
-	clang $(FLAGS) $(LINK) -o build/my-strategy.wasm strategy.c
-	"$(DROVER)" strategy link build/my-strategy.wasm
-
-test: build
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
+define COMPILE
+clang $(FLAGS) $(LINK) -o build/my-strategy.wasm strategy.c
+"$(DROVER)" strategy link build/my-strategy.wasm
+endef
 
 compiler:
 	@command -v clang >/dev/null && command -v wasm-ld >/dev/null || { echo 'clang with wasm-ld is needed: apt-get install clang lld'; exit 1; }

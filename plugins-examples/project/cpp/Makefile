@@ -1,19 +1,10 @@
 DROVER ?= drover
 LINK = -mexec-model=reactor -Wl,--stack-first -Wl,-z,stack-size=65536
 
-.PHONY: all build test compiler
-
-# A node may watch my-strategy.wasm, so only a module that has passed its tests gets that name.
-all: test
-	@cp build/my-strategy.wasm build/tested.wasm && mv build/tested.wasm my-strategy.wasm
-
-build: compiler
-	@mkdir -p build
-	clang++ @compile_flags.txt $(LINK) -o build/my-strategy.wasm strategy.cc
-	"$(DROVER)" strategy link build/my-strategy.wasm
-
-test: build
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
+define COMPILE
+clang++ @compile_flags.txt $(LINK) -o build/my-strategy.wasm strategy.cc
+"$(DROVER)" strategy link build/my-strategy.wasm
+endef
 
 compiler:
 	@echo '#include <new>' | clang++ @compile_flags.txt $(LINK) -x c++ -O0 -o /dev/null - 2>/dev/null || { \

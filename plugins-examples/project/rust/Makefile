@@ -3,20 +3,11 @@ DROVER ?= drover
 has = $(if $(wildcard $(shell { rustc --print target-libdir --target $(1); } 2>/dev/null)),$(1))
 TARGET := $(or $(call has,wasm32-wasip1),$(call has,wasm32-wasi),$(call has,wasm32-unknown-unknown),wasm32-wasip1)
 
-.PHONY: all build test compiler
-
-# A node may watch my-strategy.wasm, so only a module that has passed its tests gets that name.
-all: test
-	@cp build/my-strategy.wasm build/tested.wasm && mv build/tested.wasm my-strategy.wasm
-
-build: compiler
-	@mkdir -p build
-	cargo build --quiet --release --target $(TARGET) --target-dir target
-	cp target/$(TARGET)/release/strategy.wasm build/my-strategy.wasm
-	"$(DROVER)" strategy link build/my-strategy.wasm
-
-test: build
-	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
+define COMPILE
+cargo build --quiet --release --target $(TARGET) --target-dir target
+cp target/$(TARGET)/release/strategy.wasm build/my-strategy.wasm
+"$(DROVER)" strategy link build/my-strategy.wasm
+endef
 
 compiler:
 	@command -v cargo >/dev/null && [ -d "$$(rustc --print target-libdir --target $(TARGET) 2>/dev/null)" ] || { \
