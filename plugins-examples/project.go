@@ -108,7 +108,8 @@ func (l Language) project(name, drover string, parts ...string) (map[string]stri
 	}
 	packages := []string{"pluginapi/policy"}
 	if l.harness {
-		packages = append(packages, "host/harness", "strategies/balanced", "strategies/leastshard", "strategies/rendezvous")
+		packages = append(packages, "host/harness", "strategies/balanced", "strategies/leastshard",
+			"strategies/rendezvous")
 	}
 	library, err := gosource.Of(packages...)
 	if err != nil {
