@@ -28,13 +28,13 @@ func TestLongInstalledWithoutACheckout(t *testing.T) {
 	beside(t)
 	const version = buildinfo.Release
 	home := t.TempDir()
-	readme := read(t, "../README.md")
+	manual := read(t, "../README.md") + read(t, "strategies/go.md")
 	bin := filepath.Join(home, "go", "bin")
 	drover := filepath.Join(bin, "drover")
 	cached := strings.TrimSpace(string(output(t, exec.Command("go", "env", "GOMODCACHE"))))
 	run := func(goproxy, line string) string {
 		t.Helper()
-		require.Contains(t, readme, line+"\n", "README.md says so")
+		require.Contains(t, manual, line+"\n", "README.md or go.md says so")
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", line)
 		cmd.Dir = home
 		cmd.Env = append(os.Environ(),
