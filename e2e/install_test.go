@@ -28,13 +28,13 @@ func TestLongInstalledWithoutACheckout(t *testing.T) {
 	beside(t)
 	const version = buildinfo.Release
 	home := t.TempDir()
-	readme := read(t, "../README.md")
+	manual := read(t, "../README.md") + read(t, "strategies/go.md")
 	bin := filepath.Join(home, "go", "bin")
 	drover := filepath.Join(bin, "drover")
 	cached := strings.TrimSpace(string(output(t, exec.Command("go", "env", "GOMODCACHE"))))
 	run := func(goproxy, line string) string {
 		t.Helper()
-		require.Contains(t, readme, line+"\n", "README.md says so")
+		require.Contains(t, manual, line+"\n", "README.md or go.md says so")
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", line)
 		cmd.Dir = home
 		cmd.Env = append(os.Environ(),
@@ -66,8 +66,10 @@ func TestLongInstalledWithoutACheckout(t *testing.T) {
 	a.terminate()
 
 	run("off", "drover strategy new mine --lang go")
+	assert.Contains(t, run("off", "make -C mine"), "0 failed")
+	run("off", "drover strategy vendor mine --harness")
 	dependencies := "file://" + filepath.Join(cached, "cache", "download") // without Drover itself
-	assert.Contains(t, run(dependencies, "make -C mine"), "0 failed")
+	assert.Regexp(t, `(?s)ok\s+example.org/mine.*0 failed`, run(dependencies, "make -C mine"))
 }
 
 // publish lays a folder out as a module proxy that has this tree as its only version. The tree has to keep the rules
