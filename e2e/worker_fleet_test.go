@@ -166,7 +166,8 @@ func (f *workerFleet) awaitHeld(without ...*workerProcess) []hold {
 	since, current := machineTime(), make([]hold, f.shards)
 	eventually(f.t, "every shard is held", func() error {
 		for h := range f.holds() {
-			if h.shard < f.shards && h.until > max(since, current[h.shard].until) && !slices.Contains(without, h.process) {
+			counts := h.shard < f.shards && !slices.Contains(without, h.process)
+			if counts && h.until > max(since, current[h.shard].until) {
 				current[h.shard] = h
 			}
 		}

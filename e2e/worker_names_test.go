@@ -131,6 +131,13 @@ func TestNamedWorkers(t *testing.T) {
 	}
 }
 
+func notYetIf(pending bool) error {
+	if pending {
+		return errNotYet
+	}
+	return nil
+}
+
 // A put runs and a delete stops within a second, and nothing else stops. A sync grows no faster than its list.
 func TestLongWorkersWithManyNames(t *testing.T) {
 	const names, workers, rounds = 10_000, 64, 300
@@ -164,13 +171,13 @@ func TestLongWorkersWithManyNames(t *testing.T) {
 	for k := range rounds {
 		index, began := records.count.Load(), machineTime()
 		(&nameEdit{number: names + k, verb: "put"}).send(f, 0)
-		eventually(t, "the name runs", func() error { return map[bool]error{true: errNotYet}[records.count.Load() == index] })
+		eventually(t, "the name runs", func() error { return notYetIf(records.count.Load() == index) })
 		h := &records.holds[index]
 		require.EqualValues(t, names+k, h.shard, "another name has started")
 		puts, began = append(puts, time.Duration(h.from)-began), machineTime()
 		(&nameEdit{number: names + k, verb: "delete"}).send(f, 0)
 		eventually(t, "the name has stopped", func() error {
-			return map[bool]error{true: errNotYet}[machineTime()-time.Duration(h.until.Load()) < 3*f.order.Every]
+			return notYetIf(machineTime()-time.Duration(h.until.Load()) < 3*f.order.Every)
 		})
 		deletes = append(deletes, time.Duration(h.until.Load())-began+f.order.Every)
 	}

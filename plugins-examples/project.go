@@ -115,7 +115,6 @@ func (l Language) project(name, drover string, parts ...string) (map[string]stri
 	if err != nil {
 		return nil, err
 	}
-	library.Join("pluginapi/policy")
 	for at, text := range library.Files {
 		project[path.Join(l.to, at)] = text
 	}

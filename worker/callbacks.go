@@ -52,7 +52,8 @@ func (e *userError) Unwrap() error { return e.cause }
 // handle starts the handler of a shard.
 func (w *Worker) handle(ctx context.Context, s *Shard) {
 	finish := func(err error) {
-		expected := ctx.Err() != nil && (errors.Is(err, context.Canceled) || s.Epoch() == 0 && errors.Is(err, ErrNotHeld))
+		expected := ctx.Err() != nil &&
+			(errors.Is(err, context.Canceled) || s.Epoch() == 0 && errors.Is(err, ErrNotHeld))
 		s.cancel()
 		w.mu.Lock()
 		s.err = err

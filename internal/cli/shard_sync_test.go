@@ -22,7 +22,8 @@ func TestSyncReadsSavedText(t *testing.T) {
 		assert.Equal(t, []spec.NameItem{{Name: "a", Data: []byte(`{"a":2,"z":1.0}`)}, {Name: "b"}}, items)
 	}
 	for _, bad := range []string{
-		`{"name":"a"}`, `{"name":"b`, `{"name":"b","url":1}`, `{"name":7}`, `{}`, `null`, `[]`, `{"name":"b","name":"c"}`,
+		`{"name":"a"}`, `{"name":"b`, `{"name":"b","url":1}`, `{"name":7}`, `{}`, `null`, `[]`,
+		`{"name":"b","name":"c"}`,
 		`{"name":"b","require":"=="}`, `{"name":"b","data":"` + strings.Repeat("x", protocol.MaxShardData) + `"}`,
 		`{"name":"b"` + strings.Repeat(" ", maxSyncLine) + `}`,
 	} {
@@ -53,12 +54,16 @@ func TestSyncStaysWithinLimits(t *testing.T) {
 			n: 8000, from: sized("", func(k int) int { return k / 4000 * 4096 }),
 			to: sized("", func(k int) int { return (1 - k/4000) * 4096 }),
 		},
-		"all rules are renamed": {n: 20_000, from: old, to: ruled(func(k int) string { return fmt.Sprint("new=", k%64) })},
+		"all rules are renamed": {
+			n: 20_000, from: old, to: ruled(func(k int) string { return fmt.Sprint("new=", k%64) }),
+		},
 		"all rules are mixed": {
 			n: 20_000, from: old, to: ruled(func(k int) string { return fmt.Sprint("new=", k/64%64) }), refused: true,
 		},
-		"too many rules": {n: 65, from: old, to: ruled(func(k int) string { return fmt.Sprint("new=", k) }), refused: true},
-		"too much data":  {n: 4096, from: old, to: sized("", func(int) int { return 4096 }), refused: true},
+		"too many rules": {
+			n: 65, from: old, to: ruled(func(k int) string { return fmt.Sprint("new=", k) }), refused: true,
+		},
+		"too much data": {n: 4096, from: old, to: sized("", func(int) int { return 4096 }), refused: true},
 	} {
 		list, present := spec.NamesView{Total: c.n, MaxNames: c.n}, map[string]spec.NameItem{}
 		var wanted []spec.NameItem

@@ -138,8 +138,9 @@ func reshardView(m reshardSource, q reshardQuery) (v spec.ReshardView, err error
 	workers := workerTypeIn(m.State(), q.Type)
 	if workers != nil && workers.Named() {
 		return spec.ReshardView{}, &problem.Error{
-			Kind: problem.Conflict, Detail: fmt.Sprintf("type %s has a shard for each name, and is never resharded", q.Type),
-			Hint: "drover shard put adds a shard, and shards in node.toml is the most names",
+			Kind:   problem.Conflict,
+			Detail: fmt.Sprintf("type %s has a shard for each name, and is never resharded", q.Type),
+			Hint:   "drover shard put adds a shard, and shards in node.toml is the most names",
 		}
 	}
 	v.Workers = workers != nil

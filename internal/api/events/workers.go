@@ -165,8 +165,10 @@ func (n *Narrator) countChanges(c *protocol.WorkerChanges) {
 		n.summaryOf(ShardsFenced, c.Type, "").countShard(t, Step{Shard: late.Shard})
 	}
 	for _, mv := range c.Aborted {
-		if x, _ := n.State().Explain(c.Type, mv.Shard); x.Index == n.next.Index && x.Decision.Cause == protocol.CauseAborted {
-			n.summaryOf(ShardsStaying, c.Type, "").countShard(t, Step{Shard: mv.Shard, To: x.Record.Owner.Node, Reason: mv.Reason})
+		x, _ := n.State().Explain(c.Type, mv.Shard)
+		if x.Index == n.next.Index && x.Decision.Cause == protocol.CauseAborted {
+			step := Step{Shard: mv.Shard, To: x.Record.Owner.Node, Reason: mv.Reason}
+			n.summaryOf(ShardsStaying, c.Type, "").countShard(t, step)
 		}
 	}
 }
@@ -181,7 +183,8 @@ func (n *Narrator) countEdit(e *protocol.EditNames, changed int) {
 	s.Count += changed
 	for k, names := range [...][]string{put, e.Delete, e.Pause, e.Resume} {
 		for i := 0; i < len(names) && len(s.Shards) < min(mostExamples, s.Count); i++ {
-			s.Shards = append(s.Shards, Step{Name: names[i], Reason: [...]string{"put", "delete", "pause", "resume"}[k]})
+			verb := [...]string{"put", "delete", "pause", "resume"}[k]
+			s.Shards = append(s.Shards, Step{Name: names[i], Reason: verb})
 		}
 	}
 }

@@ -53,25 +53,6 @@ func Of(packages ...string) (*Copy, error) {
 	return c, nil
 }
 
-// Join replaces the files of a copied package with one. They must have no build constraints.
-func (c *Copy) Join(dir string) {
-	var comment, code string
-	var imports []string
-	names, _ := fs.Glob(hook.Source, path.Join(dir, "*.go")) // the pattern is valid
-	for _, name := range names {
-		text := c.Files[name]
-		file, _ := parser.ParseFile(token.NewFileSet(), name, text, parser.ImportsOnly) // add has parsed it
-		for _, spec := range file.Imports {
-			imports = append(imports, "\t"+text[spec.Pos()-1:spec.End()-1]+"\n")
-		}
-		comment, code = comment+text[:file.Package-1], code+text[file.End()-1:]
-		delete(c.Files, name)
-	}
-	slices.Sort(imports)
-	c.Files[path.Join(dir, path.Base(dir)+".go")] = fmt.Sprintf("%spackage %s\n\nimport (\n%s)%s",
-		comment, path.Base(dir), strings.Join(slices.Compact(imports), ""), code)
-}
-
 // add copies one package, and returns its imports.
 func (c *Copy) add(dir string) (imports []string, err error) {
 	names, _ := fs.Glob(hook.Source, path.Join(dir, "*.go")) // the pattern is valid

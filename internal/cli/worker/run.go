@@ -60,7 +60,8 @@ newer process has taken the worker's name.`,
 	flags.BoolVar(&c.Hook, "hook", false, "give PROGRAM the whole set of shards, once for each change")
 	flags.StringVar(&c.Health, "health", "", "shell `command` that succeeds while the worker is healthy")
 	flags.StringVar(&c.Load, "load", "", "shell `command` that prints lines \"SHARD METRIC VALUE\"")
-	flags.StringVar(&c.Prepare, "prepare", "", "shell `command` that loads a shard while its previous owner still works")
+	flags.StringVar(&c.Prepare, "prepare", "",
+		"shell `command` that loads a shard while its previous owner still works")
 	flags.StringVar(&c.Worker.Address, "advertise", "", "`address` at which clients reach this worker")
 	flags.StringVar(&c.Worker.Zone, "zone", "", "`zone` of this worker")
 	flags.StringArrayVar(&tags, "tag", nil, "a tag of this worker, as `key=value`; repeatable")

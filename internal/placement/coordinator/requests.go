@@ -176,8 +176,8 @@ func (m *Machine) pin(q PinShard) (*protocol.Entry, Result) {
 			return nil, r
 		}
 		if !m.state.Registration(n).Hosts(q.Type) {
-			return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none or lacks the role", q.Node,
-				q.Type)
+			return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none or lacks the role",
+				q.Node, q.Type)
 		}
 		checks := []Result{t.CheckPlacement(q.Node), t.CheckName(i, n), m.checkRequire(t, i, n), checkCapacity(t, i, n)}
 		for _, r := range checks {

@@ -73,8 +73,8 @@ func checkEditSize(e *protocol.EditNames) Result {
 		}
 	}
 	if n := len(names) + len(e.Put); n > protocol.MaxEditNames || size > protocol.MaxEditBytes {
-		return refuse(CodeRefused, "the edit has %d names and %d bytes, and the limits are %d and %d: divide it, or use "+
-			"drover shard sync", n, size, protocol.MaxEditNames, protocol.MaxEditBytes)
+		return refuse(CodeRefused, "the edit has %d names and %d bytes, and the limits are %d and %d: divide it, "+
+			"or use drover shard sync", n, size, protocol.MaxEditNames, protocol.MaxEditBytes)
 	}
 	return Result{}
 }
@@ -127,8 +127,8 @@ func (t *Type) checkList(items []*Item) Result {
 		return refuse(CodeRefused, "the names and data of %s would have %d bytes, and the limit is %d: store the data "+
 			"elsewhere, and pass its keys", t.name, size, protocol.MaxNameBytes)
 	case selectors > protocol.MaxSelectors:
-		return refuse(CodeRefused, "the names of %s would have %d different rules, and the limit is %d: let names share "+
-			"them, or use pins", t.name, selectors, protocol.MaxSelectors)
+		return refuse(CodeRefused, "the names of %s would have %d different rules, and the limit is %d: let names "+
+			"share them, or use pins", t.name, selectors, protocol.MaxSelectors)
 	case numbers > sharding.MaxShards:
 		return refuse(CodeUnavailable, "%s would have over %d names, with the deleted ones that still run: delete "+
 			"first, and put when those have stopped", t.name, sharding.MaxShards)

@@ -82,7 +82,8 @@ func (t *Type) FindName(name string) (uint32, Result) {
 	case !t.Named():
 		return 0, t.refuseNames()
 	case !known || t.items[i].Deleted:
-		return 0, refuse(CodeUnknownShard, "%s has no shard %.253q: drover shard list %[1]s shows the names", t.name, name)
+		return 0, refuse(CodeUnknownShard, "%s has no shard %.253q: drover shard list %[1]s shows the names",
+			t.name, name)
 	}
 	return i, Result{}
 }
@@ -145,8 +146,8 @@ func (t *Type) CheckName(i, slot uint32) Result {
 		return Result{}
 	}
 	return refuse(CodeRefused, "worker %s may not have shard %s of %s, because it does not match its require = %q: "+
-		"choose another worker, or put the name with another rule", t.cluster.slots[slot].member.Node, t.Label(i), t.name,
-		t.items[i].Require)
+		"choose another worker, or put the name with another rule", t.cluster.slots[slot].member.Node, t.Label(i),
+		t.name, t.items[i].Require)
 }
 
 // setItem replaces what occupies a number. Its selector must be valid, and within the limit.

@@ -102,7 +102,8 @@ func (a *allocator) nextClass(shards []uint32) []uint32 {
 		if len(workers) == 0 && v.Now() >= a.warnNoCandidatesAt {
 			a.warnNoCandidatesAt = v.Now().Add(warnDeclinedEvery)
 			v.Note(Note{Kind: NoteNoCandidates, Warning: true, Count: len(part), Text: fmt.Sprintf(
-				"%s of %s, such as %s: %s", Count(len(part), "shard"), v.Name(), v.Label(part[0]), v.unmatched(part[0]))})
+				"%s of %s, such as %s: %s", Count(len(part), "shard"), v.Name(), v.Label(part[0]),
+				v.unmatched(part[0]))})
 		}
 	}
 	return nil

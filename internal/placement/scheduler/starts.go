@@ -32,8 +32,9 @@ func (s *startLimiter) charge() {
 // window returns how many optional moves may begin now.
 func (s *startLimiter) window() int {
 	shards, fleet := s.view.NumWanted(), s.view.Fleet
-	free := min(max(shards/windowShare, MinWindow)-fleet.InTransit(), max(shards/prepareShare, MinWindow)-fleet.Preparing())
-	return max(min(free, s.available(), LeavingTogether), 0)
+	handoffs := max(shards/windowShare, MinWindow) - fleet.InTransit()
+	preparations := max(shards/prepareShare, MinWindow) - fleet.Preparing()
+	return max(min(handoffs, preparations, s.available(), LeavingTogether), 0)
 }
 
 // batchLimit returns how many moves of a cause the type's kind allows now.

@@ -20,7 +20,8 @@ func (s *Session) offerRegions() []protocol.RegionInfo {
 	leavesDefaults := func(g protocol.RegionInfo) bool {
 		o := s.cfg.Offers[g.Type]
 		return g.DefaultStandby || g.DefaultMinReplicas || g.Findings.Stated || o.EnforcesByDefault ||
-			o.Offer == OfferedOnceActivated || g.Workers != nil && (g.Workers.MaxNames > 0 || g.Workers.PrepareTimeout > 0)
+			o.Offer == OfferedOnceActivated ||
+			g.Workers != nil && (g.Workers.MaxNames > 0 || g.Workers.PrepareTimeout > 0)
 	}
 	s.defaults.dropped = !s.defaultsActive() &&
 		(s.cfg.Info.BootstrapsAlone || slices.ContainsFunc(s.cfg.Regions, leavesDefaults))

@@ -95,7 +95,7 @@ type Reply struct {
 	Run      []Grant `json:"run" cbor:"5,keyasint,omitempty"`
 	Stop     []Grant `json:"stop" cbor:"6,keyasint,omitempty"` // still under the lease
 
-	// Prepare has the shards that are on their way to this worker, each with its present owner's epoch. It grants nothing.
+	// Prepare has the shards that are on their way to this worker, each with its owner's epoch. It grants nothing.
 	Prepare []Grant `json:"prepare,omitempty" cbor:"7,keyasint,omitempty"`
 
 	// Named says that the type's shards have names. Shards is then always sharding.MaxShards.

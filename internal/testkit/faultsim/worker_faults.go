@@ -141,7 +141,8 @@ func (w *world) disturbWorkers() {
 			other.brokenUntil = w.now + int64(lasts/8)
 		}
 	default:
-		w.ask(coordinator.MoveShard{Type: workerType, Shard: shard, To: k.member.Node, Name: w.nameOf(uint32(shard))}, nil)
+		name := w.nameOf(uint32(shard))
+		w.ask(coordinator.MoveShard{Type: workerType, Shard: shard, To: k.member.Node, Name: name}, nil)
 	}
 }
 

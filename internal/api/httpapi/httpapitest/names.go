@@ -11,12 +11,15 @@ import (
 func (n *Node) registerNames(s *httpapi.Server) {
 	httpapi.Handle(s, spec.Names, func(_ context.Context, q spec.NamesQuery) (spec.NamesView, error) {
 		row := spec.NameView{
-			NameItem: spec.NameItem{Name: "gate-3", Require: "site=oslo"}, State: spec.NameRunning, Owner: "w1", Epoch: 7,
+			NameItem: spec.NameItem{Name: "gate-3", Require: "site=oslo"},
+			State:    spec.NameRunning, Owner: "w1", Epoch: 7,
 		}
 		if q.Data {
 			row.Data = []byte(`{"url":"rtsp://gate"}`)
 		}
-		return spec.NamesView{Type: q.Type, Shards: []spec.NameView{row}, Total: 1, MaxNames: 9, WithData: q.Data}, n.Err
+		return spec.NamesView{
+			Type: q.Type, Shards: []spec.NameView{row}, Total: 1, MaxNames: 9, WithData: q.Data,
+		}, n.Err
 	})
 	httpapi.Handle(s, spec.EditNames, func(_ context.Context, r spec.EditRequest) (spec.EditView, error) {
 		return spec.EditView{Created: len(r.Put), Deleted: len(r.Delete)}, n.note("edit %s %s", r.Type, r.AuditDetail())
