@@ -60,14 +60,15 @@ type workerOrder struct {
 
 // holdRecords is the shared file, which is sparse.
 type holdRecords struct {
-	joined  atomic.Int64 // workers that have had a lease
-	count   atomic.Int64 // of holds that are complete
-	waiting atomic.Int64 // handlers that load, or wait for their grant
-	holds   [1 << 20]struct {
+	joined atomic.Int64 // workers that have had a lease
+	count  atomic.Int64 // of holds that are complete
+	holds  [1 << 20]struct {
 		shard, epoch, worker, from int64
 		until                      atomic.Int64
 	}
-	data [1 << 20]int64 // of each hold of a named shard, whose name is "item-" and the recorded number
+	// Only the Go process writes these.
+	data    [1 << 20]int64 // of each hold of a named shard, whose name is "item-" and the recorded number
+	waiting atomic.Int64   // handlers that load, or wait for their grant
 }
 
 func mapRecords(path string) (r *holdRecords, unmap func(), err error) {

@@ -214,7 +214,9 @@ func TestWorkerRunCountsNoFailureInAStop(t *testing.T) {
 	beside(t)
 	w := newWrappers(t, 2, "worker.expect = 2")
 	stays := w.start("stays", stubbornProgram)
-	stopped := w.start("stopped", `echo $$ >"$DIR/pid"; `+stubbornProgram, "--linger", "2s")
+	// If the handoff is slow, the program starts again and lingers, so only its first start may take the lock.
+	once := `if [ -e "$DIR/pid" ]; then exec sleep 600; fi; echo $$ >"$DIR/pid"; `
+	stopped := w.start("stopped", once+stubbornProgram, "--linger", "2s")
 	w.await(w.programs, stays, stopped)
 	program, err := strconv.Atoi(w.read("pid"))
 	require.NoError(t, err)

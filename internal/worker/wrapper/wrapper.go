@@ -157,8 +157,10 @@ func (w *wrapper) prepare(ctx context.Context, shard *worker.Shard, env []string
 
 // runChild runs the program for one shard. It returns only when all of its processes have ended.
 func (w *wrapper) runChild(ctx context.Context, shard *worker.Shard) error {
-	env := append(w.env(holder.StartOf(shard).Shards), fmt.Sprint("DROVER_SHARD=", shard.ID()),
-		"DROVER_NAME="+shard.Name(), "DROVER_DATA="+string(shard.Data()))
+	env := append(w.env(holder.StartOf(shard).Shards), fmt.Sprint("DROVER_SHARD=", shard.ID()))
+	if holder.StartOf(shard).Name != "" { // otherwise DROVER_NAME may be the name of a node
+		env = append(env, "DROVER_NAME="+shard.Name(), "DROVER_DATA="+string(shard.Data()))
+	}
 	if w.Prepare != "" {
 		err := w.prepare(ctx, shard, env)
 		if err != nil {
