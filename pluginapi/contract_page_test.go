@@ -73,6 +73,7 @@ func TestContractPageHasTheKeysOfTheSchema(t *testing.T) {
 		"Shard load 1": inner(t, c, "shard-load"),
 		"Allocate 1":   inner(t, c, "allocate-output"),
 		"Rebalance 1":  inner(t, c, "rebalance-output"),
+		"Configure 1":  inner(t, c, "configure-output"),
 		"Describe 1":   inner(t, c, "description"),
 		"Describe 2":   inner(t, c, "description", "config", "*"),
 		"Terms 1":      inner(t, c, "terms-output"),
