@@ -76,7 +76,7 @@ func (r *Router) ServeHTTP(w http.ResponseWriter, in *http.Request) {
 	}
 	proxy := httputil.ReverseProxy{
 		Rewrite: q.rewrite, Transport: q, ErrorHandler: q.fail, ErrorLog: quiet, BufferPool: forward.Buffers,
-		FlushInterval: flushDelay, ModifyResponse: q.respondIfUploading,
+		FlushInterval: flushDelay, ModifyResponse: q.respond,
 	}
 	if in.Header["Upgrade"] != nil {
 		w = upgrader{w}
@@ -89,11 +89,27 @@ func (q *request) expectsAndUploads() bool {
 	return q.upload != nil && q.in.ProtoAtLeast(1, 1) && q.in.Header.Get("Expect") != ""
 }
 
-func (q *request) respondIfUploading(res *http.Response) error {
-	if q.expectsAndUploads() && res.StatusCode != http.StatusSwitchingProtocols {
+// respond prepares the writer for a server's response.
+func (q *request) respond(res *http.Response) error {
+	if res.StatusCode == http.StatusSwitchingProtocols {
+		return nil
+	}
+	q.closeIfNeeded()
+	q.w.Header()["Content-Type"] = nil // otherwise net/http guesses a missing one
+	if q.expectsAndUploads() {
 		forward.RespondDirectly(q.w, q.in, q.in.Context().Value(clientKey{}).(io.Writer), res)
 	}
 	return nil
+}
+
+// closeIfNeeded makes the response the last of its connection if the body is streamed or the router is stopping.
+func (q *request) closeIfNeeded() {
+	if q.streamed { // the server may go on reading while it responds, or never read the rest
+		_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
+	}
+	if q.streamed || q.router.stopping.Load() {
+		q.w.Header().Set("Connection", "close")
+	}
 }
 
 // readBody buffers the body if there is room. One of unknown length is read until it ends or proves too large.
@@ -129,25 +145,15 @@ func (q *request) rewrite(r *httputil.ProxyRequest) {
 	}
 }
 
-// RoundTrip returns the response of the key's server.
+// RoundTrip returns the response of the key's server. It must not use q.w, to which the transport may write interim
+// responses until it has returned.
 func (q *request) RoundTrip(out *http.Request) (*http.Response, error) {
 	trace := httptrace.ContextClientTrace(out.Context()) // ReverseProxy has made it for this request
 	trace.GotConn = q.gotConn
 	if !q.in.ProtoAtLeast(1, 1) { // the client would take an interim response for the final one
 		trace.Got1xxResponse = nil
 	}
-	res, err := q.route(out.WithContext(context.WithValue(out.Context(), requestKey{}, q)))
-	if q.streamed { // the server may go on reading while it responds, or never read the rest
-		_ = http.NewResponseController(q.w).EnableFullDuplex() // HTTP/1 always supports it
-	}
-	if err == nil && res.StatusCode == http.StatusSwitchingProtocols {
-		return res, nil
-	}
-	if q.streamed || q.router.stopping.Load() {
-		q.w.Header().Set("Connection", "close")
-	}
-	q.w.Header()["Content-Type"] = nil // otherwise net/http guesses a missing one
-	return res, err
+	return q.route(out.WithContext(context.WithValue(out.Context(), requestKey{}, q)))
 }
 
 // route waits for a server, and tries again for as long as none has run the request and its time lasts.
@@ -258,6 +264,7 @@ func (q *request) fail(w http.ResponseWriter, out *http.Request, err error) {
 	if out.Context().Err() != nil { // the client has gone
 		panic(http.ErrAbortHandler)
 	}
+	q.closeIfNeeded()
 	if q.expectsAndUploads() {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(responseGrace)) // HTTP/1 always supports it
 	}

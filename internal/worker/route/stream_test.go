@@ -54,6 +54,30 @@ func TestInterimResponsesNeedHTTP11(t *testing.T) {
 	})
 }
 
+// The transport writes interim responses from a goroutine of its own, which outlives a cancelled attempt. The race
+// detector reports it if the router uses the response's headers meanwhile.
+func TestClientLeavesDuringInterimResponses(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.serve("a:1", func(rw http.ResponseWriter, r *http.Request) {
+			rw.Header().Set("Link", "</style.css>; rel=preload")
+			for range 3 {
+				rw.WriteHeader(http.StatusEarlyHints)
+			}
+			<-r.Context().Done()
+		})
+		w.own(onA)
+		for range 200 {
+			c, err := w.dial(w.Context(), "", "router:80")
+			require.NoError(w, err)
+			go io.WriteString(c, "GET /k/x HTTP/1.1\r\nHost: h\r\n\r\n")
+			res, err := http.ReadResponse(bufio.NewReader(c), nil)
+			c.Close()
+			require.NoError(w, err)
+			assert.Equal(w, http.StatusEarlyHints, res.StatusCode)
+		}
+	})
+}
+
 func TestTrailersOfRequestsAreDropped(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.serve("a:1", func(_ http.ResponseWriter, r *http.Request) {
