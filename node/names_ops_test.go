@@ -42,9 +42,11 @@ func TestOperatingNames(t *testing.T) { bubble.Test(t, testOperatingNames) }
 
 func testOperatingNames(t *testing.T) {
 	f := newFleetWithBuiltins(t)
-	a := f.start(f.withNamedPoller("a"))
-	c := f.withNamedPoller("b")
-	c.Roles = []string{"compute"}
+	c := f.withNamedPoller("a")
+	c.Sharding.RebalanceInterval = time.Hour // or the strategy would undo the move below, which upsets the balance
+	a := f.start(c)
+	c = f.withNamedPoller("b")
+	c.Roles, c.Sharding.RebalanceInterval = []string{"compute"}, time.Hour
 	b := f.start(c)
 	f.settled()
 	for _, name := range []string{"w1", "w2"} {
