@@ -15,22 +15,34 @@ import (
 // entity that exists throughout comes exactly once. An error is the last element. Without a deadline of ctx, each page
 // of 1 000 IDs has 30 seconds.
 func (c *Client) List(ctx context.Context, t sharding.TypeName, prefix string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
+	return paginate(prefix, func(query url.Values) ([]string, string, error) {
+		r := request{target: typePath(t) + "?" + query.Encode()}
+		p, err := getPage(ctx, c, t, query.Get("after"), r, parsePage)
+		if err != nil {
+			return nil, "", err
+		}
+		return p.IDs, p.Next, nil
+	})
+}
+
+// paginate yields the elements of all pages of a listing, or ends with an error.
+func paginate[E any](prefix string, get func(url.Values) (page []E, next string, err error)) iter.Seq2[E, error] {
+	return func(yield func(E, error) bool) {
 		for query := (url.Values{"prefix": {prefix}}); ; {
-			p, err := c.page(ctx, t, query)
+			page, next, err := get(query)
 			if err != nil {
-				yield("", err)
+				yield(*new(E), err)
 				return
 			}
-			for _, id := range p.IDs {
-				if !yield(id, nil) {
+			for _, e := range page {
+				if !yield(e, nil) {
 					return
 				}
 			}
-			if p.Next == "" {
+			if next == "" {
 				return
 			}
-			query.Set("after", p.Next)
+			query.Set("after", next)
 		}
 	}
 }
@@ -40,10 +52,6 @@ type page struct {
 	IDs        []string `json:"ids"`
 	EscapedIDs []string `json:"escapedIds"` // those that are not UTF-8
 	Next       string   `json:"next"`
-}
-
-func (c *Client) page(ctx context.Context, typ sharding.TypeName, query url.Values) (*page, error) {
-	return getPage(ctx, c, typ, query.Get("after"), request{target: typePath(typ) + "?" + query.Encode()}, parsePage)
 }
 
 // getPage reads from any node, with retries. spread selects the first one. parse returns nil for a foreign body.

@@ -67,25 +67,14 @@ type shardPage struct {
 // ListShards yields the named shards that begin with prefix, sorted by name. An error is the last element. Without a
 // deadline of ctx, each page has 30 seconds.
 func (c *Client) ListShards(ctx context.Context, t sharding.TypeName, prefix string) iter.Seq2[ShardStatus, error] {
-	return func(yield func(ShardStatus, error) bool) {
-		for query := (url.Values{"prefix": {prefix}}); ; {
-			r := request{target: "/shards/" + segment(string(t)) + "?" + query.Encode()}
-			p, err := getPage(ctx, c, t, query.Get("after"), r, parseShardPage)
-			if err != nil {
-				yield(ShardStatus{}, err)
-				return
-			}
-			for _, s := range p.Shards {
-				if !yield(s, nil) {
-					return
-				}
-			}
-			if p.Next == "" {
-				return
-			}
-			query.Set("after", p.Next)
+	return paginate(prefix, func(query url.Values) ([]ShardStatus, string, error) {
+		r := request{target: "/shards/" + segment(string(t)) + "?" + query.Encode()}
+		p, err := getPage(ctx, c, t, query.Get("after"), r, parseShardPage)
+		if err != nil {
+			return nil, "", err
 		}
-	}
+		return p.Shards, p.Next, nil
+	})
 }
 
 func parseShardPage(body []byte) *shardPage {
