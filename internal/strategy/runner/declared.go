@@ -59,6 +59,9 @@ func DeclaredBy(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snap
 	}
 	if terms == nil {
 		d.Require, err = requireOfGoal(ctx, strategy, in)
+		if goalSelects(ctx, strategy, in) {
+			d.ByNumber = "goal"
+		}
 		return d, cmp.Or(err, ctx.Err())
 	}
 	before := map[pluginapi.TermKind]int{}
@@ -136,6 +139,17 @@ func requireOfGoal(
 		rules = append(rules, rule)
 	}
 	return rules, nil
+}
+
+// goalSelects reports whether a policy built with v0.9.0 has a term for only some shards. Its goal then omits its loads
+// once there are over goalShards shards. One that fails at that size counts as selecting.
+func goalSelects(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snapshot) bool {
+	statesLoads := func(shards int) bool {
+		trial := OneNode(in.Type, shards, pluginapi.Node{})
+		goal, err := retryTimeouts(func() (*pluginapi.Goal, error) { return strategy.Goal(ctx, trial) })
+		return err == nil && goal != nil && len(goal.Loads) > 0
+	}
+	return statesLoads(1) && !statesLoads(goalShards+1)
 }
 
 // Freed returns the shards that next releases from the rules of d: it permits a node that d forbids, or has no rule

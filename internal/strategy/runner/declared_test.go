@@ -56,3 +56,24 @@ func TestRulesOfAGoalAreThoseOfTheTerms(t *testing.T) {
 		}
 	}
 }
+
+// allInEU keeps all shards in the zone eu.
+type allInEU struct{}
+
+func (allInEU) Policy(*policy.Config) policy.Policy {
+	return policy.Policy{Name: "eu", Require: []policy.Rule{{
+		Nodes: func(n *pluginapi.Node) bool { return n.Zone == "eu" },
+	}}}
+}
+
+// A named type refuses a policy that selects shards by number, also one that exports no terms.
+func TestGoalShowsSelectionByNumber(t *testing.T) {
+	some, all := policy.Strategy[evenInEU]{}, policy.Strategy[allInEU]{}
+	for impl, selects := range map[goalOnly]bool{{some, some}: true, {all, all}: false} {
+		s, err := host.NewNative("eu", impl, nil)
+		require.NoError(t, err)
+		d, err := DeclaredBy(t.Context(), s, OneNode("t", 5, pluginapi.Node{}))
+		require.NoError(t, err)
+		assert.Equal(t, selects, d.ByNumber != "")
+	}
+}

@@ -229,7 +229,7 @@ func TestATrialOfAGoalDoesNotGrowWithTheType(t *testing.T) {
 		Name: "a", Zone: "us", Weight: 100,
 	}))
 	require.NoError(t, err)
-	assert.Equal(t, []int{goalShards, goalShards}, shards)
+	assert.Equal(t, []int{goalShards, goalShards, 1, goalShards + 1}, shards)
 	require.Len(t, d.Require, 1)
 	assert.True(t, d.Require[0].Selects(5))
 	assert.False(t, d.Require[0].Selects(4*goalShards-1))
