@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"math"
 	"os"
 	"reflect"
 	"slices"
@@ -48,6 +49,7 @@ type step struct {
 	Never    pattern `json:"never"`
 	MinCalls int     `json:"min_calls"`
 	MaxCalls int     `json:"max_calls"`
+	MaxWaits int64   `json:"max_waits"`
 
 	Held    []workerapi.Grant `json:"held"`
 	Working []workerapi.Grant `json:"working"`
@@ -66,7 +68,7 @@ type step struct {
 type pattern map[string]any
 
 func (p pattern) matches(call workerapi.Call) bool {
-	fields := map[string]any{"unhealthy": "", "state": ""}
+	fields := map[string]any{"unhealthy": "", "state": "", "digest": ""}
 	for _, list := range []string{"running", "busy", "failed", "preparing", "prepared"} {
 		fields[list] = []any{}
 	}
@@ -123,7 +125,7 @@ func (c conformanceCase) run(t *testing.T) {
 	r.cluster.onCall = func(call workerapi.Call) {
 		assert.True(t, call.Names)
 		assert.Equal(t, c.Options.Prepare, call.Prepares)
-		if c.Options.LingerMS == 0 {
+		if c.Options.LingerMS == 0 && call.Digest == "" {
 			r.checkAcknowledgements(call)
 		}
 	}
@@ -276,10 +278,12 @@ func (r *runner) awaitExit(want string, within time.Duration) {
 }
 
 func (r *runner) sleep(s step) {
+	waits := r.cluster.waits.Load()
 	before, _ := r.cluster.callsFrom(0)
 	bubble.Sleep(milliseconds(s.SleepMS))
 	calls, _ := r.cluster.callsFrom(len(before))
 	r.cursor = len(before) + len(calls)
+	require.LessOrEqual(r.t, r.cluster.waits.Load()-waits, cmp.Or(s.MaxWaits, math.MaxInt64))
 	require.GreaterOrEqual(r.t, len(calls), s.MinCalls)
 	require.LessOrEqual(r.t, len(calls), cmp.Or(s.MaxCalls, len(calls)))
 	require.False(r.t, s.Never != nil && slices.ContainsFunc(calls, s.Never.matches), "%+v", calls)

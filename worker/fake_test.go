@@ -51,6 +51,7 @@ type cluster struct {
 	answers    []answer // for the next calls; the last one is repeated
 	overrides  map[string]answer
 	waitStatus int
+	waits      atomic.Int64
 	changed    chan struct{} // closed when the answers change or a call arrives
 	calls      []workerapi.Call
 	host       string // of the last call
@@ -161,6 +162,7 @@ func (c *cluster) wait(r *http.Request) (*http.Response, error) {
 	assert.NoError(c.t, err)
 	timeout, err := time.ParseDuration(r.URL.Query().Get("timeout"))
 	assert.NoError(c.t, err)
+	c.waits.Add(1)
 	expired := time.After(timeout)
 	for {
 		c.mu.Lock()

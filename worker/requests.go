@@ -27,10 +27,19 @@ const (
 
 var errAbandoned = errors.New("no answer in time")
 
-// nextRequest abandons the request in flight, and returns the context of the next. It requires w.mu.
-func (w *Worker) nextRequest() (ctx context.Context) {
-	w.abandon(errAbandoned)
-	ctx, w.abandon = context.WithCancelCause(w.life)
+// inFlight is the latest call, or the latest wait. Its methods require Worker.mu.
+type inFlight struct{ cancel context.CancelCauseFunc }
+
+func (r *inFlight) abandon() {
+	if r.cancel != nil {
+		r.cancel(errAbandoned)
+	}
+}
+
+// replace abandons the request, and returns the context of the next.
+func (r *inFlight) replace(life context.Context) (ctx context.Context) {
+	r.abandon()
+	ctx, r.cancel = context.WithCancelCause(life)
 	return ctx
 }
 
@@ -45,12 +54,15 @@ func (w *Worker) call(ctx context.Context, c holder.Send) {
 	if err == nil && (json.Unmarshal(a.body, &reply) != nil || reply.State == "") {
 		err = fmt.Errorf("the answer of %s is not that of a Drover node: check the address", w.nodes.Hosts[c.Node])
 	}
-	if err == nil || a.status == http.StatusTooManyRequests {
+	outdated := a.status == http.StatusConflict && c.Call.Digest != ""
+	if err == nil || outdated || a.status == http.StatusTooManyRequests {
 		w.failed[c.Node].Store(false)
 	}
 	if err != nil {
 		w.step(holder.CallFailed{Seq: c.Seq, Status: a.status, Cluster: a.cluster, Err: err})
-		w.logFailure(err)
+		if !outdated {
+			w.logFailure(err)
+		}
 		return
 	}
 	w.step(holder.Replied{Seq: c.Seq, Cluster: a.cluster, Reply: reply})
@@ -92,7 +104,7 @@ func (w *Worker) request(
 	if cluster != "" {
 		r.Header.Set(clusterHeader, cluster)
 	}
-	if method == http.MethodPost { // waits are abandoned all the time
+	if method == http.MethodPost {
 		w.leaveIfFailed(node, r)
 	}
 	response, err := w.nodes.HTTP.Do(r)

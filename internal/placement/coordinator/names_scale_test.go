@@ -20,6 +20,7 @@ func BenchmarkNames(b *testing.B) {
 			r := newWorkerRig(b, uint32(shards), func(s *protocol.WorkerSettings) {
 				s.MaxNames = uint32(min(classes, 1) * shards)
 			})
+			r.digests = true
 			for k := range 64 {
 				r.add("").call.Zone = fmt.Sprint("z", k%4)
 			}

@@ -35,6 +35,7 @@ type workerRig struct {
 	notes    []Note
 
 	stoppedClock bool // the time of day stands still
+	digests      bool // workers send them where they can
 }
 
 type testWorker struct {
@@ -163,16 +164,28 @@ func (r *workerRig) tick() {
 		var calls []workerapi.Call
 		for _, w := range r.workers {
 			if w.typ == name && !w.silent && (r.at >= w.nextAt || r.hasNews(w)) {
-				due, calls = append(due, w), append(calls, w.call)
+				due, calls = append(due, w), append(calls, r.nextCall(w))
 			}
 		}
 		if len(due) == 0 {
 			continue
 		}
 		for k, reply := range r.call(name, calls...).Replies {
-			due[k].follow(r.at, reply)
+			if reply.Digest != "" && reply.Digest == calls[k].Digest {
+				due[k].call.Seen, due[k].nextAt = reply.Revision, r.at.Add(workerLease/3)
+			} else {
+				due[k].follow(r.at, reply)
+			}
 		}
 	}
+}
+
+func (r *workerRig) nextCall(w *testWorker) workerapi.Call {
+	c := w.call
+	if r.digests && w.reply.Digest != "" && c.State == "" && len(c.Running) == len(w.reply.Run) {
+		c.Digest, c.Running = w.reply.Digest, nil
+	}
+	return c
 }
 
 // hasNews stands for a worker's wait.

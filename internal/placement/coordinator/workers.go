@@ -14,11 +14,13 @@ import (
 )
 
 // This file runs the rounds that package workers describes. All worker types share them, so whatever workers do, they
-// cause at most one entry per roundEvery, besides the moves of their shards.
+// cause one entry per roundEvery on average, besides the moves of their shards.
 
 const (
 	roundEvery = 50 * time.Millisecond
 	roundBurst = 4
+	// handoffBurst applies instead to rounds in which no worker joins. A shard does not serve during its handoff.
+	handoffBurst = 40
 	// roundTimeout is how long calls may wait for their round to begin.
 	roundTimeout = 3 * time.Second
 	// A round is late after this fraction of a lease. A call may wait for two, and its worker waits an eighth.
@@ -210,13 +212,17 @@ func (m *Machine) watchWorkers(t *metadata.Type, f *workerFleet) {
 func (m *Machine) beginRound(changed []*workerFleet) {
 	x, body, budget := &m.rounds, &protocol.UpdateWorkers{}, fleet.ChangesPerRound
 	x.turn, x.beganAt = x.turn+1, m.at
+	burst := time.Duration(handoffBurst)
 	for k := 0; k < len(changed) && budget > 0; k++ {
 		var c protocol.WorkerChanges
 		c, budget = changed[(x.turn+k)%len(changed)].Changes(m.at, budget)
 		body.Types = append(body.Types, c)
+		if len(c.Joined) > 0 {
+			burst = roundBurst
+		}
 	}
 	batches := x.waiting
-	x.waiting, x.open, x.next = nil, true, max(x.next, m.at.Add(-(roundBurst-1)*roundEvery)).Add(roundEvery)
+	x.waiting, x.open, x.next = nil, true, max(x.next, m.at.Add(-(burst-1)*roundEvery)).Add(roundEvery)
 	m.propose(&protocol.Entry{Kind: protocol.KindUpdateWorkers, UpdateWorkers: body}, func(r Result) {
 		m.rounds.open = false
 		if r.Code != "" {

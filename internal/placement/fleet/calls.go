@@ -24,11 +24,15 @@ const (
 	aheadDetail = "the cluster has been restored to an earlier state, so this worker joins again after one lease"
 )
 
-// Call takes a valid call. It returns a reply without a lease if that is all; otherwise the caller asks for the Reply
-// at the end of the next round.
+// Call takes a valid call, and expands its digest. It returns a reply without a lease if that is all; otherwise the
+// caller asks for the Reply to the expanded call at the end of the next round.
 func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Call) *workerapi.Reply {
 	if f.t.Named() && !c.Names {
 		return &workerapi.Reply{State: workerapi.Unnamed}
+	}
+	expanded := c.Digest == "" || f.expand(who, c)
+	if !expanded {
+		return &workerapi.Reply{State: workerapi.Outdated}
 	}
 	f.noteAhead(now, c)
 	if c.State != "" && f.pending.joining[who] { // it would be registered after its end, and seem to die young
@@ -163,7 +167,9 @@ func (f *Fleet) Reply(now, arrived sharding.Instant, who sharding.Member, c *wor
 	}
 	s.told, s.preparing = r.Revision, nil
 	f.leases.Granted(who, now, r.Revision, arrived.Add(f.counted(s.lease)))
-	for _, i := range t.ShardsOf(n) {
+	shards := t.ShardsOf(n)
+	r.Run = slices.Grow(r.Run, len(shards))
+	for _, i := range shards {
 		g := workerapi.Grant{uint64(i), uint64(t.Epoch(i))}
 		switch {
 		case t.Owner(i) != n && t.Prepares(n):
@@ -180,6 +186,7 @@ func (f *Fleet) Reply(now, arrived sharding.Instant, who sharding.Member, c *wor
 		s.withholdStarts(c, &r)
 	}
 	f.paceRestarts(now, c, &r)
+	f.abbreviate(c, &r)
 	return r
 }
 

@@ -73,7 +73,7 @@ func (f *Fleet) blamesWorker(now sharding.Instant, s *session, i uint32, next fa
 // Describe adds the names and data of the grants that a call has not listed to its reply, within a budget of bytes. It
 // returns how many it has used. A worker that lacks some calls again.
 func (f *Fleet) Describe(c *workerapi.Call, r *workerapi.Reply, budget int) (used int) {
-	if !r.Named {
+	if !r.Named || r.Digest != "" {
 		return 0
 	}
 	mark := func(as listing) {

@@ -15,6 +15,7 @@ type shardIndex struct {
 	shards  []indexed                      // by shard
 	stale   []uint32                       // the shards that have changed since they were indexed
 	bySlot  multimap[uint32]               // owner and target
+	sorted  map[uint32][]uint32            // the sets of bySlot that have been read since they changed, in order
 	byStore multimap[sharding.Incarnation] // every store that Copies names
 	waiting multimap[sharding.Incarnation] // shards without an owner, by the stores that could end the wait
 }
@@ -57,7 +58,7 @@ func (m multimap[K]) replace(i uint32, from, to []K) {
 
 func newShardIndex(shards uint32) shardIndex {
 	return shardIndex{
-		shards: make([]indexed, shards), bySlot: multimap[uint32]{},
+		shards: make([]indexed, shards), bySlot: multimap[uint32]{}, sorted: map[uint32][]uint32{},
 		byStore: multimap[sharding.Incarnation]{}, waiting: multimap[sharding.Incarnation]{},
 	}
 }
@@ -76,6 +77,9 @@ func (t *Type) currentIndex() *shardIndex {
 	for _, i := range x.stale {
 		was, now := &x.shards[i], t.indexEntry(i)
 		x.bySlot.replace(i, was.slots(slots[0][:0]), now.slots(slots[1][:0]))
+		for _, n := range [...]uint32{was.owner, was.target, now.owner, now.target} {
+			delete(x.sorted, n)
+		}
 		x.byStore.replace(i, was.stores(stores[0][:0]), now.stores(stores[1][:0]))
 		x.waiting.replace(i, t.cluster.awaitedStores(was, stores[0][:0]), t.cluster.awaitedStores(&now, stores[1][:0]))
 		*was = now

@@ -12,8 +12,8 @@ import (
 //	  ▲                          │
 //	  └──Aborted, or no target───┘
 //
-// The target has no grant meanwhile, so preparing does not affect who may hold the shard (I47). The leader decides when
-// a preparation ends (internal/placement/fleet). If the owner loses the shard first, the target gets it.
+// The target has no grant meanwhile, so preparing does not affect who may hold the shard (I47). The leader decides
+// when a preparation ends (internal/placement/fleet). If the owner loses the shard first, the target gets it.
 
 // Prepares reports whether the member in a slot is a worker that prepares shards.
 func (t *Type) Prepares(slot uint32) bool {

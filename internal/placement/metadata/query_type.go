@@ -83,7 +83,13 @@ func (t *Type) Shard(i uint32) Shard {
 func (t *Type) Owners() []uint32 { return t.owner }
 
 // ShardsOf returns the shards that a node owns or is the target of, in ascending order.
-func (t *Type) ShardsOf(slot uint32) []uint32 { return union(t.currentIndex().bySlot[slot]) }
+func (t *Type) ShardsOf(slot uint32) []uint32 {
+	x := t.currentIndex()
+	if x.sorted[slot] == nil && len(x.bySlot[slot]) > 0 {
+		x.sorted[slot] = union(x.bySlot[slot])
+	}
+	return slices.Clone(x.sorted[slot])
+}
 
 // Pinned returns the pinned shards in ascending order.
 func (t *Type) Pinned() []uint32 { return sortedKeys(t.pins) }

@@ -1,9 +1,9 @@
-/* How a worker acknowledges that it has stopped a shard: rules 5 and 6 of docs/workers/protocol.md.
+/* How a worker acknowledges that it has stopped a shard: rules 5, 6 and 9 of docs/workers/protocol.md.
 
    The model has one shard at one epoch, its owner, and the leader. Calls are lost, delayed, repeated and reordered, and
-   replies are lost and delayed. There is no clock: the worker's lease may expire at any moment, and the leader never
-   releases the shard by expiry. So every release rests on an acknowledgement, and the property is that the worker does
-   not hold a shard that has been released.
+   replies are lost and delayed. There is no clock: the worker's lease may expire at any moment, and the leader releases
+   a fenced shard by expiry only once all leases so far have run out. Every other release rests on an acknowledgement.
+   The property is that the worker does not hold a shard that has been released.
 
    The worker may hold the shard for longer than a library does, which stops at once when a reply leaves it out, and
    never revives a hold that has expired.
@@ -14,6 +14,7 @@
      LATE_REPLY           the worker uses the reply to a call that it has abandoned
      LISTS_WITHOUT_LEASE  a reply without a lease clears the worker's list of failed shards
      HELD_AFTER_ACK       the worker still holds a shard whose handler has returned
+     ANY_DIGEST           the leader accepts a digest that is not that of the shards which the worker is to run
    The others:
      ABORT                a handoff may be called off at the same epoch, which is safe
      WITNESS              fails once an absence has released the shard, to show that this can happen */
@@ -24,7 +25,8 @@
 mtype = {
 	HOMED, MOVING, FENCED, RELEASED,        /* the shard, in the leader's state */
 	ABSENT, RUNNING, BUSY, FAILED,          /* the shard, in the worker and its calls */
-	NO_REPLY, RUN, STOP, UNLISTED, NO_LEASE /* the shard, in a reply */
+	NO_REPLY, RUN, STOP, UNLISTED, NO_LEASE, /* the shard, in a reply */
+	UNCHANGED                               /* a call or a reply with the digest of [shard] instead of lists */
 };
 
 /* The leader. */
@@ -37,6 +39,7 @@ mtype phase = ABSENT;
 byte seen;
 byte sent;    /* the number of calls */
 bool held;
+bool digest;  /* the last reply had that of [shard] */
 bool waiting; /* for the reply to its latest call */
 
 /* The network, by call. */
@@ -53,6 +56,12 @@ bool overlap, witness; /* check.sh tells the assertions apart by these names */
 #define has_seen true
 #else
 #define has_seen (call_seen[k] >= changed)
+#endif
+
+#ifdef ANY_DIGEST
+#define is_current true
+#else
+#define is_current (state == HOMED)
 #endif
 
 #ifdef ANY_STATE
@@ -89,7 +98,9 @@ inline receive_call() {
 	:: skip /* the release is not proposed, or its leader falls */
 	fi;
 	if
-	:: reply[k] = (state == HOMED -> RUN : (state == MOVING -> STOP : UNLISTED));
+	:: call_phase[k] == UNCHANGED && is_current -> reply[k] = UNCHANGED; /* otherwise it is refused (rule 9) */
+		reply_revision[k] = revision
+	:: call_phase[k] != UNCHANGED -> reply[k] = (state == HOMED -> RUN : (state == MOVING -> STOP : UNLISTED));
 		reply_revision[k] = revision
 	:: reply[k] = NO_LEASE; /* the worker's removal is in flight, and a change of leader then drops it */
 		reply_revision[k] = 0
@@ -110,6 +121,8 @@ inline receive_reply() {
 	:: waiting && reply[k] != NO_REPLY ->
 		waiting = false;
 		seen = (reply[k] == NO_LEASE -> seen : reply_revision[k]);
+		reply[k] = (reply[k] == UNCHANGED -> RUN : reply[k]);
+		digest = (reply[k] == RUN);
 		if
 		:: reply[k] == RUN && phase == ABSENT -> phase = RUNNING; held = true
 		:: reply[k] == RUN && (phase == RUNNING || phase == BUSY) -> held = true
@@ -130,7 +143,11 @@ inline receive_reply() {
 active proctype world() {
 end:
 	do
-	:: d_step { sent < CALLS -> call_phase[sent] = phase; call_seen[sent] = seen; sent++; waiting = true }
+	:: d_step { sent < CALLS -> call_phase[sent] = phase; call_seen[sent] = seen; sent++; waiting = true; digest = false }
+	:: d_step {
+		sent < CALLS && digest && phase == RUNNING ->
+		call_phase[sent] = UNCHANGED; call_seen[sent] = seen; sent++; waiting = true; digest = false
+	}
 	:: atomic { sent > 0 -> receive_call() }
 	:: atomic { sent > 0 -> receive_reply() }
 
@@ -146,6 +163,7 @@ end:
 	/* The leader begins a handoff, or fences the shard when that takes too long. */
 	:: d_step { state == HOMED && revision < REVISIONS -> change(MOVING) }
 	:: d_step { state == MOVING -> change(FENCED) }
+	:: d_step { state == FENCED && !held && !(waiting && reply[sent - 1] != NO_REPLY) -> change(RELEASED) }
 #ifdef ABORT
 	:: d_step { state == MOVING && revision < REVISIONS -> change(HOMED) }
 #endif

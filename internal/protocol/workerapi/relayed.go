@@ -6,3 +6,7 @@ const Throttled State = "throttled"
 // Unnamed is the state in the leader's reply to a worker of a named type that does not know names. The worker gets
 // status 400 instead.
 const Unnamed State = "unnamed"
+
+// Outdated is the state in the leader's reply to a call whose digest is not that of the worker's shards. The worker
+// gets status 409 instead.
+const Outdated State = "outdated"

@@ -92,6 +92,9 @@ func (c *Call) checkTags() error {
 	if len(c.Tags) > MaxTags {
 		return fmt.Errorf("%d tags: want at most %d", len(c.Tags), MaxTags)
 	}
+	if len(c.Tags) == 0 {
+		return nil
+	}
 	size := 0
 	for _, key := range slices.Sorted(maps.Keys(c.Tags)) {
 		if key == "" {
@@ -113,6 +116,9 @@ func (c *Call) checkGrants() error {
 	all := slices.Concat(c.Running, c.Busy, c.Failed, c.Preparing, c.Prepared)
 	if len(all) > MaxGrants {
 		return fmt.Errorf("the lists have %d shards: want at most %d", len(all), MaxGrants)
+	}
+	if c.Digest != "" && (len(c.Digest) > MaxDigest || len(all) > 0 || c.State != "") {
+		return errors.New("digest: send it as the last reply had it, and only without state and lists")
 	}
 	slices.SortFunc(all, Compare)
 	for k, g := range all {
@@ -138,7 +144,7 @@ func (c *Call) checkLoad() error {
 		if err := checkLabel("metric", name); err != nil {
 			return err
 		}
-		if n := len(c.Load[name]); n != len(c.Running) {
+		if n := len(c.Load[name]); n != len(c.Running) && c.Digest == "" {
 			return fmt.Errorf("metric %q has %d values: want one for each of the %d running shards", name, n,
 				len(c.Running))
 		}

@@ -1,8 +1,8 @@
 // Package workerapi has the messages between a worker and the cluster, and their limits. The worker library, the HTTP
 // server and the leader share it. docs/workers/protocol.md is its specification.
 //
-// A worker sends one [Call] at a time, to any node, and gets a [Reply] from the leader. Both carry the whole state, so
-// a lost message needs no recovery.
+// A worker sends one [Call] at a time, to any node, and gets a [Reply] from the leader. Both carry the whole state or its
+// digest, so a lost message needs no recovery.
 package workerapi
 
 import (
@@ -23,6 +23,7 @@ const (
 	MaxTags    = 32
 	MaxTagText = 1024 // bytes of all keys and values
 	MaxReason  = 1024 // bytes of Call.Unhealthy and of Call.Error
+	MaxDigest  = 64   // bytes
 	MaxEpoch   = 1<<53 - 1
 )
 
@@ -78,6 +79,9 @@ type Call struct {
 	Preparing []Grant `json:"preparing,omitempty" cbor:"16,keyasint,omitempty"`
 	Prepared  []Grant `json:"prepared,omitempty" cbor:"17,keyasint,omitempty"`
 
+	// Digest replaces all lists, if the worker runs exactly the shards of the reply that had it.
+	Digest string `json:"digest,omitempty" cbor:"18,keyasint,omitempty"`
+
 	// Unhealthy says why the worker cannot do its work. It is empty if it can.
 	Unhealthy string `json:"unhealthy,omitempty" cbor:"12,keyasint,omitempty"`
 	// Load has, by metric, a current value for each of Running.
@@ -102,6 +106,9 @@ type Reply struct {
 	Named bool `json:"named,omitempty" cbor:"8,keyasint,omitempty"`
 	// Names describes those of Run and Prepare that the call has not listed, in up to MaxDescriptions bytes.
 	Names []Description `json:"names,omitempty" cbor:"9,keyasint,omitempty"`
+
+	// Digest stands for Run, when the other lists are empty. If it is that of the call, Run is omitted and unchanged.
+	Digest string `json:"digest,omitempty" cbor:"10,keyasint,omitempty"`
 }
 
 // Incarnation identifies a worker's process in the cluster. It is a hash, so a worker cannot choose that of a node, and

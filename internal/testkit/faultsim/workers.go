@@ -210,8 +210,8 @@ func (w *world) workerLease() time.Duration {
 // call sends a call to a node. Sometimes that relays it again later, as after a timeout.
 func (k *worker) call(c holder.Send) {
 	w, p := k.w, k.w.nodes[c.Node].proc
-	c.Call.Load = map[string][]float64{"level": make([]float64, len(c.Call.Running))}
-	for i, g := range c.Call.Running {
+	c.Call.Load = map[string][]float64{"level": make([]float64, len(c.Running))}
+	for i, g := range c.Running {
 		c.Call.Load["level"][i] = float64(g.Shard())
 	}
 	if err := c.Call.Validate(); err != nil {
@@ -255,6 +255,8 @@ func (k *worker) relay(p *process, c holder.Send) {
 					reply(holder.CallFailed{Seq: c.Seq, Status: 503})
 				case a.Replies[0].State == workerapi.Throttled:
 					reply(holder.CallFailed{Seq: c.Seq, Status: 429})
+				case a.Replies[0].State == workerapi.Outdated:
+					reply(holder.CallFailed{Seq: c.Seq, Status: 409})
 				default:
 					reply(holder.Replied{Seq: c.Seq, Cluster: "sim", Reply: a.Replies[0]})
 				}

@@ -63,6 +63,7 @@ func TestWorkerMutations(t *testing.T) {
 		"3: a fenced shard is released at once": func(o *Options) { o.Coordinator.Workers.Covered = true },
 		"4: a new leader assumes no lease":      func(o *Options) { o.Coordinator.Workers.Adopt = true },
 		"5: seen is ignored":                    func(o *Options) { o.Coordinator.Workers.Seen = true },
+		"9: any digest is accepted":             func(o *Options) { o.Coordinator.Workers.Digest = true },
 		"6: late replies are used":              func(o *Options) { o.holder.LateReply = true },
 		"6: held after the acknowledgement":     func(o *Options) { o.holder.HeldAfterAck = true },
 	} {

@@ -12,6 +12,12 @@ const (
 	maxLease    = time.Hour
 	maxInterval = 5 * time.Second // between renewals
 
+	// A wait outlasts so many renewals, which then take one request each. Envoy ends a request after 15 s by default.
+	renewalsPerWait = 4
+	maxWait         = 14 * time.Second
+	// grid is that on which nodes end waits. The renewals in between keep to it, so that they share log entries.
+	grid = 250 * time.Millisecond
+
 	minTimeout  = 250 * time.Millisecond
 	maxTimeout  = 3500 * time.Millisecond // a node without a leader answers after three seconds
 	goneTimeout = time.Second
@@ -24,7 +30,7 @@ const (
 	coalesce = 5 * time.Millisecond
 	// A worker makes one call in callCost, and may be callBurst ahead. Nodes allow somewhat more.
 	callCost  = 110 * time.Millisecond
-	callBurst = 10 * callCost
+	callBurst = 16 * callCost
 	// A reply that takes longer than slowReply shows that the nodes are saturated, as when thousands of workers start.
 	// News then waits for slowFactor times the excess, so that one call reports much of it. Otherwise each worker would
 	// always have a call in the queue, and those of a large type would time out together, again and again.
@@ -42,14 +48,14 @@ const (
 	statusBadRequest   = 400
 	statusUnauthorized = 401
 	statusForbidden    = 403
+	statusOutdated     = 409
 	statusThrottled    = 429
 )
 
-// calls is the state of the conversation with the nodes. At most one Send or Wait is in flight, and it has seq.
+// calls is the state of the conversation with the nodes. At most one Send and one Wait are in flight.
 type calls struct {
-	seq      uint64
+	seq      uint64 // of the last Send
 	calling  bool
-	waiting  bool
 	mayWait  bool // the last call has renewed the lease, and no wait has followed it
 	isGone   bool // the last call said so
 	sentAt   sharding.Instant
@@ -57,6 +63,13 @@ type calls struct {
 	took     time.Duration               // the last call that had a reply
 	timeouts int                         // since that call
 	history  map[uint64]sharding.Instant // only for Mutations.LateReply: when each call was sent
+
+	waitSeq uint64 // of the last Wait
+	waiting bool
+	waitEnd sharding.Instant // its timeout
+
+	digest     string // of the last reply, if the next call may use it
+	sentDigest string // of the last call
 
 	dueAt       sharding.Instant // of the next renewal or retry
 	promptAt    sharding.Instant // of a call with news, or Never
@@ -102,26 +115,40 @@ func (h *Holder) communicate() {
 	case h.now >= h.nextCall():
 		h.send()
 	case c.mayWait && c.promptAt == Never:
-		// The wait ends before the renewal is due, because to abandon it costs a connection.
-		left := c.dueAt.Sub(h.now)
-		timeout := (left - min(left/10, 100*time.Millisecond)).Truncate(time.Millisecond)
 		c.mayWait = false
-		if timeout > 0 {
-			c.seq++
-			c.waiting = true
-			h.out = append(h.out, Wait{c.seq, c.node, c.cluster, h.seen, timeout})
+		if !c.waiting || h.now >= c.waitEnd.Add(grid) {
+			h.wait()
 		}
 	}
 }
 
+// wait begins a wait that times out when a renewal is due.
+func (h *Holder) wait() {
+	c, interval := &h.calls, h.interval()
+	end := c.dueAt.Add((min(renewalsPerWait, maxWait/interval) - 1) * interval)
+	timeout := max(end.Sub(h.now).Truncate(time.Millisecond), time.Millisecond)
+	c.waitSeq, c.waiting, c.waitEnd = c.waitSeq+1, true, end
+	h.out = append(h.out, Wait{c.waitSeq, c.node, c.cluster, h.seen, timeout})
+}
+
+// interval returns the time between two renewals.
+func (h *Holder) interval() time.Duration {
+	return max(min(h.lease/3, maxInterval).Truncate(grid), grid)
+}
+
 func (h *Holder) send() {
 	c := &h.calls
-	if h.now >= c.returnAt {
-		c.node = h.config.Home
+	if h.now >= c.returnAt && c.node != h.config.Home {
+		c.node, c.waiting = h.config.Home, false
 	}
 	call := h.report()
+	running := call.Running
+	if c.digest != "" && call.State == "" && len(running) == h.owned && len(call.Busy) == 0 { // rule 9
+		call.Digest, call.Running = c.digest, nil
+	}
 	c.seq++
-	c.calling, c.waiting, c.mayWait, c.isGone = true, false, false, call.State == workerapi.Gone
+	c.digest, c.sentDigest = "", call.Digest
+	c.calling, c.mayWait, c.isGone = true, false, call.State == workerapi.Gone
 	c.sentAt, c.deadline, c.promptAt = h.now, h.now.Add(h.timeout()), Never
 	c.spent = max(c.spent, h.now).Add(callCost)
 	if h.config.Mutations.LateReply {
@@ -130,7 +157,7 @@ func (h *Holder) send() {
 		}
 		c.history[c.seq] = h.now
 	}
-	h.out = append(h.out, Send{c.seq, c.node, c.cluster, call})
+	h.out = append(h.out, Send{c.seq, c.node, c.cluster, call, running, c.waiting})
 }
 
 // timeout returns how long a node may take. Five attempts fit between a renewal and the end of the lease, which is
@@ -198,7 +225,7 @@ func (h *Holder) onReply(e Replied) {
 		return
 	}
 	c.backoff, c.mayWait = 0, true
-	c.dueAt = c.sentAt.Add(min(h.lease/3, maxInterval))
+	c.dueAt = c.sentAt.Add(h.interval())
 }
 
 // renew applies a reply with a lease, which counts from before the call was sent (rule 1).
@@ -210,7 +237,12 @@ func (h *Holder) renew(r *workerapi.Reply, sentAt sharding.Instant) {
 	h.lease = time.Duration(min(r.LeaseMS, maxLease.Milliseconds())) * time.Millisecond
 	h.expiry = sentAt.Add(h.lease)
 	h.leased = h.covered(h.now)
-	h.follow(r)
+	h.calls.digest = r.Digest
+	if r.Digest != "" && r.Digest == h.calls.sentDigest {
+		h.reconcileAll()
+	} else {
+		h.follow(r)
+	}
 }
 
 // isValid reports whether a reply can be followed. One that cannot would make every later call invalid.
@@ -249,6 +281,8 @@ func (h *Holder) onFailure(e CallFailed) {
 	case rejected && h.lease == 0 && !c.foreign[c.node]:
 		h.farewell = 0
 		h.quit(e.Err)
+	case e.Status == statusOutdated && c.sentDigest != "":
+		c.dueAt = h.now
 	case e.Status == statusThrottled:
 		c.retryAt = h.now.Add(throttledBackoff)
 		c.dueAt = c.retryAt
@@ -272,19 +306,25 @@ func (h *Holder) retry(from sharding.Instant) {
 
 func (h *Holder) nextNode() {
 	h.calls.node = (h.calls.node + 1) % h.config.Nodes
-	h.calls.returnAt = h.now.Add(awayTime)
+	h.calls.returnAt, h.calls.waiting = h.now.Add(awayTime), false
 }
 
 // onWaitEnded calls at once, for the news or for the renewal. After an error the node may be down, and changes would go
-// unnoticed until the renewal, so it calls the next node after a backoff.
+// unnoticed until the renewal, so it calls the next node after a backoff. During a call, the next wait finds both out.
 func (h *Holder) onWaitEnded(e WaitEnded) {
 	c := &h.calls
-	if !c.waiting || e.Seq != c.seq {
+	if !c.waiting || e.Seq != c.waitSeq {
 		return
 	}
 	c.waiting = false
+	if c.calling {
+		return
+	}
 	if !e.Failed {
 		c.waitBackoff, c.promptAt = 0, h.now
+		if h.now < c.waitEnd.Add(-grid) { // there is news, so the digest is outdated
+			c.digest = ""
+		}
 		return
 	}
 	c.waitBackoff = min(max(2*c.waitBackoff, 2*minBackoff), maxInterval)

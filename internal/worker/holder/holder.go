@@ -113,14 +113,17 @@ func (LeaveRequested) event() {}
 type Command interface{ command() }
 
 type (
-	// Send posts a call, to which the caller may add the load. It abandons any earlier Send or Wait.
+	// Send posts a call, to which the caller may add the load. It abandons any earlier Send.
 	Send struct {
-		Seq     uint64
-		Node    int
-		Cluster string // empty until a node has replied
-		Call    workerapi.Call
+		Seq       uint64
+		Node      int
+		Cluster   string // empty until a node has replied
+		Call      workerapi.Call
+		Running   []workerapi.Grant // those of the call, even if it has their digest instead
+		KeepsWait bool              // otherwise it abandons any Wait too
 	}
-	// Wait asks a node to answer once the worker's shards or state have changed after a revision.
+	// Wait asks a node to answer once the worker's shards or state have changed after a revision. It abandons any
+	// earlier Wait.
 	Wait struct {
 		Seq     uint64
 		Node    int

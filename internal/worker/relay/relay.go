@@ -32,6 +32,8 @@ const (
 	retryInterval = 50 * time.Millisecond
 	// linger lets the workers whose waits have ended together share a batch.
 	linger = 5 * time.Millisecond
+	// renewalLinger does so for calls with a digest, which have no news. Each batch costs an entry in the log.
+	renewalLinger = 30 * time.Millisecond
 
 	maxQueued     = 2 * workerapi.MaxWorkers
 	maxBatch      = 1024
@@ -46,6 +48,10 @@ var (
 	errThrottled = &problem.Error{
 		Kind: problem.Throttled, Detail: "the worker calls too often",
 		Hint: "make one call at a time, and at most ten a second",
+	}
+	errOutdated = &problem.Error{
+		Kind: problem.Conflict, Detail: "the worker's shards have changed since the reply with this digest",
+		Hint: "call again at once, with the lists",
 	}
 	errUnnamed = &problem.Error{
 		Kind: problem.BadRequest, Detail: "the shards of this type have names, which this worker does not know",
@@ -73,6 +79,7 @@ type Relay struct {
 type queue struct {
 	calls []*pending          // oldest first
 	byID  map[string]*pending // the latest call of each worker, queued or in flight
+	news  chan struct{}       // has a value after a call without a digest
 }
 
 type pending struct {
@@ -85,6 +92,8 @@ type outcome struct {
 	reply workerapi.Reply
 	err   error
 }
+
+func (p *pending) hasNews() bool { return p.call.Digest == "" }
 
 func (p *pending) end(o outcome) {
 	select {
@@ -113,6 +122,8 @@ func (r *Relay) Call(ctx context.Context, t sharding.TypeName, c *workerapi.Call
 		switch o.reply.State {
 		case workerapi.Throttled:
 			return workerapi.Reply{}, errThrottled
+		case workerapi.Outdated:
+			return workerapi.Reply{}, errOutdated
 		case workerapi.Unnamed:
 			return workerapi.Reply{}, errUnnamed
 		}
@@ -130,7 +141,7 @@ func (r *Relay) enqueue(t sharding.TypeName, p *pending) {
 		if r.queues == nil {
 			r.queues = map[sharding.TypeName]*queue{}
 		}
-		q = &queue{byID: map[string]*pending{}}
+		q = &queue{byID: map[string]*pending{}, news: make(chan struct{}, 1)}
 		r.queues[t] = q
 		go r.send(t, q)
 	}
@@ -142,6 +153,9 @@ func (r *Relay) enqueue(t sharding.TypeName, p *pending) {
 		older.end(outcome{err: errThrottled})
 	}
 	q.calls, q.byID[p.call.ID] = append(q.calls, p), p
+	if p.hasNews() && len(q.news) == 0 {
+		q.news <- struct{}{}
+	}
 }
 
 // take returns the next batch: the calls of the last one that have to be repeated, and further ones. If there are none,
@@ -180,9 +194,12 @@ func (r *Relay) take(t sharding.TypeName, q *queue, last []*pending, repeat bool
 // sizeOf estimates the encoded size of a call.
 func sizeOf(c *workerapi.Call) int {
 	const fixed, grant, value = 256, 16, 9
-	return fixed + len(c.Error) + len(c.Unhealthy) + min(len(c.Tags), 1)*workerapi.MaxTagText +
-		grant*(len(c.Running)+len(c.Busy)+len(c.Failed)+len(c.Preparing)+len(c.Prepared)) +
-		value*len(c.Load)*len(c.Running)
+	size := fixed + len(c.Error) + len(c.Unhealthy) + min(len(c.Tags), 1)*workerapi.MaxTagText +
+		grant*(len(c.Running)+len(c.Busy)+len(c.Failed)+len(c.Preparing)+len(c.Prepared))
+	for _, values := range c.Load {
+		size += value * len(values)
+	}
+	return size
 }
 
 func (r *Relay) send(t sharding.TypeName, q *queue) {
@@ -192,6 +209,14 @@ func (r *Relay) send(t sharding.TypeName, q *queue) {
 		calls = r.take(t, q, calls, repeat)
 		if len(calls) == 0 {
 			return
+		}
+		if !repeat && !slices.ContainsFunc(calls, (*pending).hasNews) {
+			select {
+			case <-q.news:
+			case <-time.After(renewalLinger):
+			}
+			repeat = true // with those that have arrived meanwhile
+			continue
 		}
 		replies, err := r.ask(t, calls)
 		_, refused := errors.AsType[*problem.Error](err)

@@ -82,6 +82,31 @@ func TestBatchesAreBounded(t *testing.T) {
 	})
 }
 
+// Renewals with a digest wait for others to share their entry in the log, but never delay a call with news.
+func TestRenewalsShareABatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var batches []int
+		r := newRelay(func(_ context.Context, _ sharding.TypeName, calls []workerapi.Call) error {
+			batches = append(batches, len(calls))
+			return nil
+		})
+		var wg sync.WaitGroup
+		began := time.Now()
+		for n, digest := range []string{"a", "b", ""} {
+			c := callOf(n, 0)
+			c.Digest = digest
+			wg.Go(func() {
+				time.Sleep(time.Duration(n) * 2 * linger)
+				_, err := r.Call(t.Context(), "t", c)
+				assert.NoError(t, err)
+			})
+		}
+		wg.Wait()
+		assert.Equal(t, []int{3}, batches)
+		assert.Equal(t, 4*linger, time.Since(began))
+	})
+}
+
 func TestTypesDoNotDelayEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRelay(func(ctx context.Context, typ sharding.TypeName, _ []workerapi.Call) error {

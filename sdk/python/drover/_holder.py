@@ -20,10 +20,12 @@ MAX_REASON = 1024  # bytes
 
 MAX_LEASE = 3600.0
 MAX_INTERVAL = 5.0  # between renewals
+RENEWALS_PER_WAIT, MAX_WAIT = 4, 14.0
+GRID = 0.25  # on which nodes end waits
 MIN_TIMEOUT, MAX_TIMEOUT, GONE_TIMEOUT = 0.25, 3.5, 1.0
 MIN_BACKOFF, MAX_BACKOFF, THROTTLED_BACKOFF = 0.05, 1.0, 0.1
 COALESCE = 0.005  # how long news waits for more news
-CALL_COST, CALL_BURST = 0.11, 1.1  # a worker makes one call in the first, and may be ahead by the second
+CALL_COST, CALL_BURST = 0.11, 1.76  # a worker makes one call in the first, and may be ahead by the second
 SLOW_REPLY, SLOW_FACTOR = 0.15, 8  # after a slower reply, news waits for so many times the excess
 SLOW_TIMEOUTS = 3  # so many calls in a row that time out are more likely slow than lost
 AWAY_TIME = 60.0  # with another node, before the worker tries its own again
@@ -45,15 +47,19 @@ UNNAMED = Description()
 
 
 class Send(NamedTuple):
-    """Posts a call. Like a Wait, it abandons the request in flight."""
+    """Posts a call, and abandons the one in flight."""
 
     seq: int
     node: int
     cluster: str
     call: dict[str, Any]
+    running: list[Grant]  # those of the call, even if it has their digest instead
+    keeps_wait: bool  # otherwise it abandons the wait too
 
 
 class Wait(NamedTuple):
+    """Abandons the wait in flight."""
+
     seq: int
     node: int
     cluster: str
@@ -99,6 +105,7 @@ class Reply(NamedTuple):
     prepare: list[Grant]
     named: bool
     names: dict[Grant, Description]
+    digest: str = ""
 
 
 def decode_reply(text: str) -> Any:
@@ -146,7 +153,8 @@ def parse_reply(body: Any) -> Reply | None:
         revision, shards = whole(body.get("revision", 0), 0, 2**64 - 1), whole(body["shards"], 1, MAX_SHARDS)
         lists = grants("run"), grants("stop"), grants("prepare")
         names = {(shard, epoch): describe(*rest) for shard, epoch, *rest in body.get("names") or []}
-        return Reply(state, detail, revision, shards, lease, *lists, bool(body.get("named")), names)
+        named, digest = bool(body.get("named")), str(body.get("digest") or "")
+        return Reply(state, detail, revision, shards, lease, *lists, named, names, digest)
     except (LookupError, TypeError, ValueError):
         return None
 
@@ -205,9 +213,12 @@ class Holder:
         self._failure = self._unhealthy = ""
         self._heartbeat_at = inf
 
-        # At most one Send or Wait is in flight, and it has `_seq`.
-        self._seq = 0
+        # At most one Send and one Wait are in flight.
+        self._seq = self._wait_seq = 0
         self._calling = self._waiting = False
+        self._wait_end = -inf
+        self._digest = ""  # of the last reply, if the next call may use it
+        self._sent_digest = ""  # of the last call
         self._may_wait = False  # the last call has renewed the lease, and no wait has followed it
         self._gone = False  # the last call said so
         self._sent_at = self._deadline = -inf
@@ -327,7 +338,11 @@ class Holder:
             self._seen, self.count, self.lease = reply.revision, reply.shards, min(reply.lease_ms / 1000, MAX_LEASE)
             self._expiry = self._sent_at + self.lease  # rule 1
             self._leased = self._covered(self._now)
-            self._follow(reply)
+            self._digest = reply.digest
+            if reply.digest and reply.digest == self._sent_digest:
+                self._reconcile_all()
+            else:
+                self._follow(reply)
         elif reply.state == "replaced":
             self._expiry = min(self._expiry, self._now)
         self._check_lease()
@@ -335,7 +350,7 @@ class Holder:
             self._retry(self._now)
         else:
             self._backoff, self._may_wait = 0, True
-            self._due_at = self._sent_at + min(self.lease / 3, MAX_INTERVAL)
+            self._due_at = self._sent_at + self._interval
 
     def on_failure(self, seq: int, status: int = 0, cluster: str = "", error: DroverError | None = None) -> None:
         if not self._calling or seq != self._seq:
@@ -353,6 +368,8 @@ class Holder:
         elif status in (400, 401, 403) and not self.lease and self._node not in self._foreign:
             self._farewell = 0
             self._quit(error)
+        elif status == 409 and self._sent_digest:
+            self._due_at = self._now
         elif status == 429:
             self._due_at = self._retry_at = self._now + THROTTLED_BACKOFF
         else:
@@ -360,15 +377,19 @@ class Holder:
             self._retry(self._sent_at)  # an attempt that has timed out has waited enough
 
     def on_wait_ended(self, seq: int, failed: bool) -> None:
-        if not self._waiting or seq != self._seq:
+        if not self._waiting or seq != self._wait_seq:
             return
         self._waiting = False
+        if self._calling:  # the next wait finds any news or error too
+            return
         if failed:  # the node may be down, and changes would go unnoticed until the renewal
             self._wait_backoff = min(max(2 * self._wait_backoff, 2 * MIN_BACKOFF), MAX_INTERVAL)
             self._next_node()
             self._due_at = min(self._due_at, self._now + self._wait_backoff)
         else:
             self._wait_backoff, self._prompt_at = 0, self._now
+            if self._now < self._wait_end - GRID:  # there is news, so the digest is outdated
+                self._digest = ""
 
     # The lease and the exit.
 
@@ -434,24 +455,36 @@ class Holder:
         if self._now >= self._next_call():
             self._send()
         elif self._may_wait and self._prompt_at == inf:
-            # The wait ends before the renewal is due, because to abandon it costs a connection.
-            left = self._due_at - self._now
-            timeout_ms = int(1000 * (left - min(left / 10, 0.1)))
             self._may_wait = False
-            if timeout_ms > 0:
-                self._seq += 1
-                self._waiting = True
-                self._out.append(Wait(self._seq, self._node, self._cluster, self._seen, timeout_ms))
+            if not self._waiting or self._now >= self._wait_end + GRID:
+                self._wait()
+
+    def _wait(self) -> None:
+        """Begins a wait that times out when a renewal is due."""
+        self._wait_end = self._due_at + (min(RENEWALS_PER_WAIT, MAX_WAIT // self._interval) - 1) * self._interval
+        self._wait_seq, self._waiting = self._wait_seq + 1, True
+        timeout_ms = max(int(1000 * (self._wait_end - self._now)), 1)
+        self._out.append(Wait(self._wait_seq, self._node, self._cluster, self._seen, timeout_ms))
+
+    @property
+    def _interval(self) -> float:
+        """The time between two renewals."""
+        return max(min(self.lease / 3, MAX_INTERVAL) // GRID, 1) * GRID
 
     def _send(self) -> None:
-        if self._now >= self._return_at:
-            self._node = self._home
+        if self._now >= self._return_at and self._node != self._home:
+            self._node, self._waiting = self._home, False
         call = self._report()
+        running = call.get("running", [])
+        if self._digest and len(running) == self._owned and "state" not in call and "busy" not in call:  # rule 9
+            call.pop("running", None)
+            call["digest"] = self._digest
         self._seq += 1
-        self._calling, self._waiting, self._may_wait, self._gone = True, False, False, call.get("state") == "gone"
+        self._digest, self._sent_digest = "", call.get("digest", "")
+        self._calling, self._may_wait, self._gone = True, False, call.get("state") == "gone"
         self._sent_at, self._deadline, self._prompt_at = self._now, self._now + self._timeout(), inf
         self._spent = max(self._spent, self._now) + CALL_COST
-        self._out.append(Send(self._seq, self._node, self._cluster, call))
+        self._out.append(Send(self._seq, self._node, self._cluster, call, running, self._waiting))
 
     def _timeout(self) -> float:
         """Five attempts fit between a renewal and the end of the lease, unless the nodes are slow."""
@@ -473,6 +506,7 @@ class Holder:
 
     def _next_node(self) -> None:
         self._node, self._return_at = (self._node + 1) % self._nodes, self._now + AWAY_TIME
+        self._waiting = False
 
     def _report(self) -> dict[str, Any]:
         running, busy, preparing, prepared = list[Grant](), list[Grant](), list[Grant](), list[Grant]()

@@ -122,7 +122,7 @@ class Worker:
         self._change_backoff = 0.0  # zero unless the last call of on_change has failed
 
         # Only the private loop uses these.
-        self._request: asyncio.Task[None] | None = None
+        self._requests: dict[type, asyncio.Task[None]] = {}  # the latest Send, and the latest Wait
         self._timer: asyncio.TimerHandle | None = None
         self._quiet_until = -math.inf
         self._detail = ""
@@ -301,8 +301,10 @@ class Worker:
         """Returns the commands that follow from one."""
         match command:
             case Send(call=call):
-                runs = [self._runs.get(id) for id, _ in call.get("running", ())]  # None while it waits for a restart
+                runs = [self._runs.get(id) for id, _ in command.running]  # None while it waits for a restart
                 call["load"] = {name: [run.load.get(name, 0) if run else 0 for run in runs] for name in self._metrics}
+                if not command.keeps_wait:
+                    post(self._io, self._abandon, Wait)
                 post(self._io, self._replace_request, self._call, command)
             case Wait():
                 post(self._io, self._replace_request, self._wait, command)
@@ -374,8 +376,8 @@ class Worker:
         post(self._user, self._start_callbacks)
         error = await self._exit
         post(self._user, lambda: [task.cancel() for task in self._tasks])
-        if self._request:
-            self._request.cancel()
+        self._abandon(Send)
+        self._abandon(Wait)
         self._pool.close()
         await asyncio.sleep(0)  # transports close their sockets in the next iteration
         if error:
@@ -391,10 +393,13 @@ class Worker:
             self._wake_at = math.inf
             self._step()
 
+    def _abandon(self, kind: type) -> None:
+        if kind in self._requests:
+            self._requests.pop(kind).cancel()
+
     def _replace_request(self, request: Callable[[T], Coroutine[Any, Any, None]], command: T) -> None:
-        if self._request:
-            self._request.cancel()
-        self._request = self._io.create_task(request(command))
+        self._abandon(type(command))
+        self._requests[type(command)] = self._io.create_task(request(command))
 
     async def _call(self, send: Send) -> None:
         address, body = self._nodes[send.node], json.dumps(self._identity | send.call, separators=(",", ":")).encode()
@@ -416,10 +421,12 @@ class Worker:
             cause = error_of(result)
             error = Rejected(f"{address} answered {result.status}: {cause}" if result.status > 200 else str(cause))
             error.problem = cause.problem
-        if result.status != 429:
+        outdated = result.status == 409 and "digest" in send.call
+        if result.status != 429 and not outdated:
             self._pool.leave(address)
         self._step(self._holder.on_failure, send.seq, result.status, cluster, error)
-        self._log_failure(str(error))
+        if not outdated:
+            self._log_failure(str(error))
 
     async def _wait(self, wait: Wait) -> None:
         path = f"{self._path}?after={wait.after}&timeout={wait.timeout_ms}ms"
@@ -427,7 +434,7 @@ class Worker:
         self._step(self._holder.on_wait_ended, wait.seq, result.status != 204)  # the next call meets any error too
 
     async def _exchange(self, address: str, path: str, cluster: str, body: bytes | None) -> tuple[Result, str]:
-        """Returns the result and its cluster. It needs no timeout, because the next request cancels it."""
+        """Returns the result and its cluster. It needs no timeout, because the next of its kind cancels it."""
         headers = cluster_header(cluster)
         headers += "Content-Type: application/json\r\n" if body else f"Drover-Worker: {self._identity['id']}\r\n"
         try:

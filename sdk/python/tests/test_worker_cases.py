@@ -82,6 +82,7 @@ class Case:
         self.handlers: list[Handler] = []
         self.changed, self.acquired = asyncio.Event(), contextlib.ExitStack()
         self.wait_status, self.cursor, self.spent, self.node, self.sick = 0, 0, 0.0, "", False
+        self.waits = 0
         self.running: asyncio.Task[None] | None = None
         self.lingers, self.prepares = bool(options.get("linger")), options.get("prepare", False)
         callbacks = {"health": self.health} | ({} if "on_change" in options else {"handle": self.handle})
@@ -99,19 +100,22 @@ class Case:
 
     async def call(self, node: str, head: str, call: dict[str, Any]) -> dict[str, Any]:
         test = self.test
-        call = {name: [] for name in LISTS} | {"unhealthy": "", "state": ""} | call
+        call = {name: [] for name in LISTS} | {"unhealthy": "", "state": "", "digest": ""} | call
         listed, everything = call["running"] + call["busy"], [tuple(grant) for name in LISTS for grant in call[name]]
         test.assertEqual((call["names"], call.get("prepares", False)), (True, self.prepares))
         test.assertTrue(head.startswith("POST /workers/poller "))
         test.assertRegex(call["id"], r"^[\w-]{16,64}$")
         test.assertEqual(len(set(everything)), len(everything))
-        test.assertTrue(all(len(values) == len(call["running"]) for values in call["load"].values()))
+        if call["digest"]:
+            test.assertFalse(everything or call["state"])
+        else:
+            test.assertTrue(all(len(values) == len(call["running"]) for values in call["load"].values()))
         test.assertFalse(call["state"] == "gone" and listed)
         test.assertTrue(not call["seen"] or "\r\nDrover-Cluster: Ours" in head)
         for last in self.calls[-1:]:
             test.assertEqual(call["id"], last["id"])
             test.assertTrue(last["state"] != "gone" or call["state"] == "gone", "gone is final")
-        for grant in [] if self.lingers else self.grants(lambda handler: handler.shard.held):
+        for grant in [] if self.lingers or call["digest"] else self.grants(lambda handler: handler.shard.held):
             test.assertIn(grant, listed, "a held shard is acknowledged")
         self.spent = max(self.spent, self.now()) + 0.1
         test.assertLessEqual(self.spent - self.now(), 2, "over 10 calls a second, after a burst of 20")
@@ -125,6 +129,7 @@ class Case:
     async def wait(self, node: str, head: str) -> dict[str, Any]:
         match = re.match(r"GET /workers/poller\?after=(\d+)&timeout=(\d+)ms ", head)
         assert match, head
+        self.waits += 1
         self.test.assertIn(f"Drover-Worker: {self.calls[0]['id']}", head.split("\r\n"))
         deadline: float | None = self.now() + int(match[2]) / 1000
         with contextlib.suppress(TimeoutError):
@@ -186,8 +191,9 @@ class Case:
                     if pattern.items() <= self.calls[self.cursor - 1].items():
                         break
             case {"sleep_ms": ms}:
-                before = len(self.calls)
+                before, waits = len(self.calls), self.waits
                 await asyncio.sleep(ms / 1000)
+                test.assertLessEqual(self.waits - waits, step.get("max_waits", 1e9))
                 calls, self.cursor = self.calls[before:], len(self.calls)
                 test.assertTrue(step.get("min_calls", 0) <= len(calls) <= step.get("max_calls", 1e9), len(calls))
                 test.assertFalse("never" in step and any(step["never"].items() <= call.items() for call in calls))

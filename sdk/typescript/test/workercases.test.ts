@@ -13,7 +13,7 @@ const NODES = ["n1.invalid", "n2.invalid", "n3.invalid"];
 
 type Call = Record<"running" | "busy" | "failed" | "preparing" | "prepared", number[][]> &
   Record<"names" | "prepares", boolean> &
-  Record<"id" | "state" | "error" | "unhealthy", string> & { seen: number; load: Record<string, number[]> };
+  Record<"id" | "state" | "error" | "unhealthy" | "digest", string> & { seen: number; load: Record<string, number[]> };
 
 interface Answer {
   reply?: { revision?: number; run?: number[][]; stop?: number[][]; prepare?: number[][] };
@@ -35,6 +35,7 @@ interface Step {
   never?: Partial<Call>;
   min_calls?: number;
   max_calls?: number;
+  max_waits?: number;
   held?: number[][];
   working?: number[][];
   shards?: unknown[][];
@@ -74,6 +75,7 @@ class Runner {
   #pollWait = () => {};
   #node = "";
   #cursor = 0;
+  #waits = 0;
   #spent = 0;
   #sick = false;
   #release = () => {};
@@ -140,7 +142,7 @@ class Runner {
       const sent = headers as Record<string, string>;
       assert.equal(sent.Authorization, "Bearer secret");
       if (method === "GET") return this.#wait(String(hostname), String(path), sent["Drover-Worker"], respond);
-      const call: Call = JSON.parse(body);
+      const call: Call = { digest: "", ...JSON.parse(body) };
       assert.equal(path, "/workers/poller");
       if (call.seen > 0) assert.equal(sent["Drover-Cluster"], "ours");
       const answer = this.#call(String(hostname), call);
@@ -157,21 +159,22 @@ class Runner {
     const everything = [...listed, ...call.failed, ...call.preparing, ...call.prepared].map(String);
     assert.equal(new Set(everything).size, everything.length);
     assert.deepEqual([call.names, call.prepares], [true, this.#prepares]);
-    assert.ok(Object.values(call.load).every((values) => values.length === call.running.length));
+    if (call.digest) assert.ok(everything.length === 0 && !call.state);
+    else assert.ok(Object.values(call.load).every((values) => values.length === call.running.length));
     assert.ok(call.state === "gone" ? listed.length === 0 : last.state !== "gone", "gone is final");
-    const held = this.#lingers ? [] : this.#grants((shard) => shard.held);
+    const held = this.#lingers || call.digest ? [] : this.#grants((shard) => shard.held);
     for (const grant of held) assert.ok(listed.includes(String(grant)), "a held shard is acknowledged");
     this.#spent = Math.max(this.#spent, this.now) + 100;
     assert.ok(this.#spent - this.now <= 2000, "over 10 calls a second, after a burst of 20");
     this.#calls.push(call);
     this.#node = node;
-    this.#pollWait = () => {};
     return this.#overrides.get(node) ?? (this.#answers.length > 1 ? this.#answers.shift() : this.#answers[0]) ?? {};
   }
 
   #wait(node: string, path: string, id: string | undefined, respond: (answer: Answer) => void): void {
     const [, after, timeout] = /^\/workers\/poller\?after=(\d+)&timeout=(\d+)ms$/.exec(path) ?? [];
     assert.ok(timeout, path);
+    this.#waits++;
     assert.equal(id, this.#calls[0]?.id);
     let deadline = this.now + Number(timeout);
     this.#timers.add({ at: deadline, fire: () => {} });
@@ -233,8 +236,9 @@ class Runner {
       await this.#advance(within, () => this.#exit !== undefined);
       assert.equal(this.#exit, step.exit, where);
     } else if (step.sleep_ms) {
-      const before = this.#calls.length;
+      const [before, waits] = [this.#calls.length, this.#waits];
       await this.#advance(step.sleep_ms);
+      assert.ok(this.#waits - waits <= (step.max_waits ?? Infinity), where);
       const calls = this.#calls.slice(before);
       this.#cursor = this.#calls.length;
       assert.ok(calls.length >= (step.min_calls ?? 0) && calls.length <= (step.max_calls ?? Infinity), where);

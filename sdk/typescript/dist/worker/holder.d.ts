@@ -16,8 +16,11 @@ export interface Report {
     failed: Grant[];
     error: string;
     unhealthy: string;
+    /** It is sent in place of `running`. */
+    digest?: string;
 }
 export interface Reply {
+    digest?: string;
     state: string;
     detail: string;
     revision: number;
@@ -31,8 +34,9 @@ export interface Reply {
     names: Map<string, Description>;
 }
 /**
- * A send or a wait abandons the request in flight. No shard is started again before it has ended. A preparation is not
- * held, and has the present owner's grant until it is promoted.
+ * A send abandons the call in flight, and the wait unless it keeps that. A wait abandons the wait in flight. No shard
+ * is started again before it has ended. A preparation is not held, and has the present owner's grant until it is
+ * promoted.
  */
 export type Command = {
     kind: "send";
@@ -40,6 +44,7 @@ export type Command = {
     node: number;
     cluster: string;
     report: Report;
+    keepsWait: boolean;
 } | {
     kind: "wait";
     seq: number;

@@ -11,6 +11,10 @@ const MAX_REASON_BYTES = 1024;
 const MAX_LEASE = 3_600_000;
 /** Between renewals. */
 const MAX_INTERVAL = 5000;
+const RENEWALS_PER_WAIT = 4;
+const MAX_WAIT = 14_000;
+/** On which nodes end waits. */
+const GRID = 250;
 const MIN_TIMEOUT = 250;
 const MAX_TIMEOUT = 3500;
 const GONE_TIMEOUT = 1000;
@@ -21,7 +25,7 @@ const THROTTLED_BACKOFF = 100;
 const COALESCE = 5;
 /** A worker makes one call in CALL_COST, and may be CALL_BURST ahead. */
 const CALL_COST = 110;
-const CALL_BURST = 1100;
+const CALL_BURST = 1760;
 /** After a slower reply, news waits for SLOW_FACTOR times the excess. */
 const SLOW_REPLY = 150;
 const SLOW_FACTOR = 8;
@@ -77,7 +81,8 @@ export function parseReply(body) {
         const text = Array.isArray(data) ? data[0] : typeof data === "string" ? JSON.stringify(data) : String(data);
         names.set(String([id, epoch]), { name, data: text });
     }
-    return { ...common, revision, shards, lease, run, stop, prepare };
+    const digest = typeof body.digest === "string" ? body.digest : "";
+    return { ...common, revision, shards, lease, run, stop, prepare, digest };
 }
 function isWhole(value, least, most = Number.MAX_SAFE_INTEGER) {
     return typeof value === "number" && Number.isInteger(value) && value >= least && value <= most;
@@ -144,9 +149,16 @@ export class Holder {
     #failed = new Map();
     #failure = "";
     #unhealthy = "";
-    // At most one send or wait is in flight, and it has #seq.
+    // At most one send and one wait are in flight.
     #seq = 0;
-    #inFlight;
+    #calling = false;
+    #waitSeq = 0;
+    #waiting = false;
+    #waitEnd = -Infinity;
+    /** Of the last reply, if the next call may use it. */
+    #digest = "";
+    /** Of the last call. */
+    #sentDigest = "";
     /** The last call has renewed the lease, and no wait has followed it. */
     #mayWait = false;
     /** The last call said so. */
@@ -206,7 +218,7 @@ export class Holder {
             this.#onLeave();
         if (now >= this.#scanAt)
             this.#reconcileAll();
-        if (this.#inFlight === "call" && now >= this.#deadline) {
+        if (this.#calling && now >= this.#deadline) {
             this.#timeouts++;
             this.#onFailure(this.#seq, "");
         }
@@ -299,7 +311,7 @@ export class Holder {
     #nextCall() {
         if (this.#farewell === 0)
             return Infinity;
-        if (this.#inFlight === "call")
+        if (this.#calling)
             return this.#deadline;
         const ending = this.#leaving || this.#quitting; // it then has little time
         const newsAt = ending ? -Infinity : this.#sentAt + SLOW_FACTOR * Math.max(this.#took - SLOW_REPLY, 0);
@@ -307,7 +319,7 @@ export class Holder {
     }
     /** Sends a call if one is due, and otherwise waits for changes until then. */
     #communicate() {
-        if (this.#inFlight === "call" || this.#farewell === 0)
+        if (this.#calling || this.#farewell === 0)
             return;
         if (this.#now >= this.#nextCall())
             this.#send();
@@ -315,28 +327,40 @@ export class Holder {
             this.#wait();
     }
     #send() {
-        if (this.#now >= this.#returnAt)
+        if (this.#now >= this.#returnAt && this.#node !== this.#options.home) {
             this.#node = this.#options.home;
+            this.#waiting = false;
+        }
         const report = this.#report();
-        this.#inFlight = "call";
+        const unchanged = !report.state && report.running.length === this.#owned && report.busy.length === 0;
+        if (unchanged && this.#digest)
+            report.digest = this.#digest; // rule 9
+        this.#digest = "";
+        this.#sentDigest = report.digest ?? "";
+        this.#calling = true;
         this.#mayWait = false;
         this.#gone = report.state === "gone";
         this.#sentAt = this.#now;
         this.#deadline = this.#now + this.#timeout();
         this.#promptAt = Infinity;
         this.#spent = Math.max(this.#spent, this.#now) + CALL_COST;
-        this.#out.push({ kind: "send", seq: ++this.#seq, node: this.#node, cluster: this.#cluster, report });
+        const keepsWait = this.#waiting;
+        this.#out.push({ kind: "send", seq: ++this.#seq, node: this.#node, cluster: this.#cluster, report, keepsWait });
     }
-    /** The wait ends before the renewal is due, because to abandon it costs a connection. */
+    /** Begins a wait that times out when a renewal is due, unless one is in flight. */
     #wait() {
-        const left = this.#dueAt - this.#now;
-        const timeout = Math.floor(left - Math.min(left / 10, 100));
         this.#mayWait = false;
-        if (timeout <= 0)
+        if (this.#waiting && this.#now < this.#waitEnd + GRID)
             return;
-        this.#inFlight = "wait";
-        const after = this.#seen;
-        this.#out.push({ kind: "wait", seq: ++this.#seq, node: this.#node, cluster: this.#cluster, after, timeout });
+        const renewals = Math.min(RENEWALS_PER_WAIT, Math.floor(MAX_WAIT / this.#interval));
+        this.#waiting = true;
+        this.#waitEnd = this.#dueAt + (renewals - 1) * this.#interval;
+        const [after, timeout] = [this.#seen, Math.max(Math.floor(this.#waitEnd - this.#now), 1)];
+        this.#out.push({ kind: "wait", seq: ++this.#waitSeq, node: this.#node, cluster: this.#cluster, after, timeout });
+    }
+    /** The time between two renewals. */
+    get #interval() {
+        return Math.max(Math.floor(Math.min(this.lease / 3, MAX_INTERVAL) / GRID), 1) * GRID;
     }
     /** Five attempts fit between a renewal and the end of the lease, unless the nodes are slow. */
     #timeout() {
@@ -351,9 +375,9 @@ export class Holder {
     #onReply(seq, cluster, reply) {
         if (this.#isForeign(cluster))
             this.#onFailure(seq, cluster);
-        if (this.#inFlight !== "call" || seq !== this.#seq)
+        if (!this.#calling || seq !== this.#seq)
             return; // rule 6
-        this.#inFlight = undefined;
+        this.#calling = false;
         this.#took = this.#now - this.#sentAt;
         this.#timeouts = 0;
         this.#foreign.clear();
@@ -376,7 +400,7 @@ export class Holder {
         }
         this.#backoff = 0;
         this.#mayWait = true;
-        this.#dueAt = this.#sentAt + Math.min(this.lease / 3, MAX_INTERVAL);
+        this.#dueAt = this.#sentAt + this.#interval;
     }
     #renew(reply) {
         this.#seen = reply.revision;
@@ -385,12 +409,16 @@ export class Holder {
         this.lease = Math.min(reply.lease, MAX_LEASE);
         this.#expiry = this.#sentAt + this.lease; // rule 1
         this.#leased = this.#covered(this.#now);
-        this.#follow(reply);
+        this.#digest = reply.digest ?? "";
+        if (this.#digest && this.#digest === this.#sentDigest)
+            this.#reconcileAll();
+        else
+            this.#follow(reply);
     }
     #onFailure(seq, cluster, status = 0, error) {
-        if (this.#inFlight !== "call" || seq !== this.#seq)
+        if (!this.#calling || seq !== this.#seq)
             return;
-        this.#inFlight = undefined;
+        this.#calling = false;
         if (this.#gone)
             this.#farewell--;
         if (this.#isForeign(cluster))
@@ -406,6 +434,9 @@ export class Holder {
             this.#farewell = 0;
             this.#quit(error);
         }
+        else if (status === 409 && this.#sentDigest) {
+            this.#dueAt = this.#now;
+        }
         else if (status === 429) {
             this.#dueAt = this.#retryAt = this.#now + THROTTLED_BACKOFF;
         }
@@ -415,10 +446,14 @@ export class Holder {
         }
     }
     #onWaitEnded(seq, failed) {
-        if (this.#inFlight !== "wait" || seq !== this.#seq)
+        if (!this.#waiting || seq !== this.#waitSeq)
             return;
-        this.#inFlight = undefined;
+        this.#waiting = false;
+        if (this.#calling)
+            return; // the next wait finds any news or error too
         if (!failed) {
+            if (this.#now < this.#waitEnd - GRID)
+                this.#digest = ""; // there is news, so it is outdated
             this.#waitBackoff = 0;
             this.#promptAt = this.#now;
             return;
@@ -439,6 +474,7 @@ export class Holder {
     #nextNode() {
         this.#node = (this.#node + 1) % this.#options.nodes;
         this.#returnAt = this.#now + AWAY_TIME;
+        this.#waiting = false;
     }
     #report() {
         const lists = {

@@ -14,6 +14,10 @@ const MAX_REASON_BYTES = 1024;
 const MAX_LEASE = 3_600_000;
 /** Between renewals. */
 const MAX_INTERVAL = 5000;
+const RENEWALS_PER_WAIT = 4;
+const MAX_WAIT = 14_000;
+/** On which nodes end waits. */
+const GRID = 250;
 const MIN_TIMEOUT = 250;
 const MAX_TIMEOUT = 3500;
 const GONE_TIMEOUT = 1000;
@@ -24,7 +28,7 @@ const THROTTLED_BACKOFF = 100;
 const COALESCE = 5;
 /** A worker makes one call in CALL_COST, and may be CALL_BURST ahead. */
 const CALL_COST = 110;
-const CALL_BURST = 1100;
+const CALL_BURST = 1760;
 /** After a slower reply, news waits for SLOW_FACTOR times the excess. */
 const SLOW_REPLY = 150;
 const SLOW_FACTOR = 8;
@@ -59,9 +63,12 @@ export interface Report {
   failed: Grant[];
   error: string;
   unhealthy: string;
+  /** It is sent in place of `running`. */
+  digest?: string;
 }
 
 export interface Reply {
+  digest?: string;
   state: string;
   detail: string;
   revision: number;
@@ -76,11 +83,12 @@ export interface Reply {
 }
 
 /**
- * A send or a wait abandons the request in flight. No shard is started again before it has ended. A preparation is not
- * held, and has the present owner's grant until it is promoted.
+ * A send abandons the call in flight, and the wait unless it keeps that. A wait abandons the wait in flight. No shard
+ * is started again before it has ended. A preparation is not held, and has the present owner's grant until it is
+ * promoted.
  */
 export type Command =
-  | { kind: "send"; seq: number; node: number; cluster: string; report: Report }
+  | { kind: "send"; seq: number; node: number; cluster: string; report: Report; keepsWait: boolean }
   | { kind: "wait"; seq: number; node: number; cluster: string; after: number; timeout: number }
   | { kind: "start"; grant: Grant; shards: number; description: Description; preparation: boolean }
   | { kind: "promote"; grant: Grant }
@@ -142,7 +150,8 @@ export function parseReply(body: unknown): Reply | undefined {
     const text = Array.isArray(data) ? data[0] : typeof data === "string" ? JSON.stringify(data) : String(data);
     names.set(String([id, epoch]), { name, data: text });
   }
-  return { ...common, revision, shards, lease, run, stop, prepare };
+  const digest = typeof body.digest === "string" ? body.digest : "";
+  return { ...common, revision, shards, lease, run, stop, prepare, digest };
 }
 
 function isWhole(value: unknown, least: number, most = Number.MAX_SAFE_INTEGER): value is number {
@@ -219,9 +228,16 @@ export class Holder {
   #failure = "";
   #unhealthy = "";
 
-  // At most one send or wait is in flight, and it has #seq.
+  // At most one send and one wait are in flight.
   #seq = 0;
-  #inFlight: "call" | "wait" | undefined;
+  #calling = false;
+  #waitSeq = 0;
+  #waiting = false;
+  #waitEnd = -Infinity;
+  /** Of the last reply, if the next call may use it. */
+  #digest = "";
+  /** Of the last call. */
+  #sentDigest = "";
   /** The last call has renewed the lease, and no wait has followed it. */
   #mayWait = false;
   /** The last call said so. */
@@ -274,7 +290,7 @@ export class Holder {
     else if (event.kind === "checked") this.#onHealth(event.unhealthy);
     else if (event.kind === "leave") this.#onLeave();
     if (now >= this.#scanAt) this.#reconcileAll();
-    if (this.#inFlight === "call" && now >= this.#deadline) {
+    if (this.#calling && now >= this.#deadline) {
       this.#timeouts++;
       this.#onFailure(this.#seq, "");
     }
@@ -369,7 +385,7 @@ export class Holder {
   /** Returns when the call in flight times out, or else when the next one is due. */
   #nextCall(): number {
     if (this.#farewell === 0) return Infinity;
-    if (this.#inFlight === "call") return this.#deadline;
+    if (this.#calling) return this.#deadline;
     const ending = this.#leaving || this.#quitting; // it then has little time
     const newsAt = ending ? -Infinity : this.#sentAt + SLOW_FACTOR * Math.max(this.#took - SLOW_REPLY, 0);
     return Math.max(Math.min(this.#dueAt, Math.max(this.#promptAt, newsAt)), this.#retryAt, this.#spent - CALL_BURST);
@@ -377,33 +393,46 @@ export class Holder {
 
   /** Sends a call if one is due, and otherwise waits for changes until then. */
   #communicate(): void {
-    if (this.#inFlight === "call" || this.#farewell === 0) return;
+    if (this.#calling || this.#farewell === 0) return;
     if (this.#now >= this.#nextCall()) this.#send();
     else if (this.#mayWait && this.#promptAt === Infinity) this.#wait();
   }
 
   #send(): void {
-    if (this.#now >= this.#returnAt) this.#node = this.#options.home;
+    if (this.#now >= this.#returnAt && this.#node !== this.#options.home) {
+      this.#node = this.#options.home;
+      this.#waiting = false;
+    }
     const report = this.#report();
-    this.#inFlight = "call";
+    const unchanged = !report.state && report.running.length === this.#owned && report.busy.length === 0;
+    if (unchanged && this.#digest) report.digest = this.#digest; // rule 9
+    this.#digest = "";
+    this.#sentDigest = report.digest ?? "";
+    this.#calling = true;
     this.#mayWait = false;
     this.#gone = report.state === "gone";
     this.#sentAt = this.#now;
     this.#deadline = this.#now + this.#timeout();
     this.#promptAt = Infinity;
     this.#spent = Math.max(this.#spent, this.#now) + CALL_COST;
-    this.#out.push({ kind: "send", seq: ++this.#seq, node: this.#node, cluster: this.#cluster, report });
+    const keepsWait = this.#waiting;
+    this.#out.push({ kind: "send", seq: ++this.#seq, node: this.#node, cluster: this.#cluster, report, keepsWait });
   }
 
-  /** The wait ends before the renewal is due, because to abandon it costs a connection. */
+  /** Begins a wait that times out when a renewal is due, unless one is in flight. */
   #wait(): void {
-    const left = this.#dueAt - this.#now;
-    const timeout = Math.floor(left - Math.min(left / 10, 100));
     this.#mayWait = false;
-    if (timeout <= 0) return;
-    this.#inFlight = "wait";
-    const after = this.#seen;
-    this.#out.push({ kind: "wait", seq: ++this.#seq, node: this.#node, cluster: this.#cluster, after, timeout });
+    if (this.#waiting && this.#now < this.#waitEnd + GRID) return;
+    const renewals = Math.min(RENEWALS_PER_WAIT, Math.floor(MAX_WAIT / this.#interval));
+    this.#waiting = true;
+    this.#waitEnd = this.#dueAt + (renewals - 1) * this.#interval;
+    const [after, timeout] = [this.#seen, Math.max(Math.floor(this.#waitEnd - this.#now), 1)];
+    this.#out.push({ kind: "wait", seq: ++this.#waitSeq, node: this.#node, cluster: this.#cluster, after, timeout });
+  }
+
+  /** The time between two renewals. */
+  get #interval(): number {
+    return Math.max(Math.floor(Math.min(this.lease / 3, MAX_INTERVAL) / GRID), 1) * GRID;
   }
 
   /** Five attempts fit between a renewal and the end of the lease, unless the nodes are slow. */
@@ -417,8 +446,8 @@ export class Holder {
 
   #onReply(seq: number, cluster: string, reply: Reply): void {
     if (this.#isForeign(cluster)) this.#onFailure(seq, cluster);
-    if (this.#inFlight !== "call" || seq !== this.#seq) return; // rule 6
-    this.#inFlight = undefined;
+    if (!this.#calling || seq !== this.#seq) return; // rule 6
+    this.#calling = false;
     this.#took = this.#now - this.#sentAt;
     this.#timeouts = 0;
     this.#foreign.clear();
@@ -439,7 +468,7 @@ export class Holder {
     }
     this.#backoff = 0;
     this.#mayWait = true;
-    this.#dueAt = this.#sentAt + Math.min(this.lease / 3, MAX_INTERVAL);
+    this.#dueAt = this.#sentAt + this.#interval;
   }
 
   #renew(reply: Reply): void {
@@ -449,12 +478,14 @@ export class Holder {
     this.lease = Math.min(reply.lease, MAX_LEASE);
     this.#expiry = this.#sentAt + this.lease; // rule 1
     this.#leased = this.#covered(this.#now);
-    this.#follow(reply);
+    this.#digest = reply.digest ?? "";
+    if (this.#digest && this.#digest === this.#sentDigest) this.#reconcileAll();
+    else this.#follow(reply);
   }
 
   #onFailure(seq: number, cluster: string, status = 0, error?: Error): void {
-    if (this.#inFlight !== "call" || seq !== this.#seq) return;
-    this.#inFlight = undefined;
+    if (!this.#calling || seq !== this.#seq) return;
+    this.#calling = false;
     if (this.#gone) this.#farewell--;
     if (this.#isForeign(cluster)) this.#foreign.add(this.#node);
     else this.#foreign.delete(this.#node);
@@ -465,6 +496,8 @@ export class Holder {
     } else if ([400, 401, 403].includes(status) && this.lease === 0 && !this.#foreign.has(this.#node)) {
       this.#farewell = 0;
       this.#quit(error);
+    } else if (status === 409 && this.#sentDigest) {
+      this.#dueAt = this.#now;
     } else if (status === 429) {
       this.#dueAt = this.#retryAt = this.#now + THROTTLED_BACKOFF;
     } else {
@@ -474,9 +507,11 @@ export class Holder {
   }
 
   #onWaitEnded(seq: number, failed: boolean): void {
-    if (this.#inFlight !== "wait" || seq !== this.#seq) return;
-    this.#inFlight = undefined;
+    if (!this.#waiting || seq !== this.#waitSeq) return;
+    this.#waiting = false;
+    if (this.#calling) return; // the next wait finds any news or error too
     if (!failed) {
+      if (this.#now < this.#waitEnd - GRID) this.#digest = ""; // there is news, so it is outdated
       this.#waitBackoff = 0;
       this.#promptAt = this.#now;
       return;
@@ -500,6 +535,7 @@ export class Holder {
   #nextNode(): void {
     this.#node = (this.#node + 1) % this.#options.nodes;
     this.#returnAt = this.#now + AWAY_TIME;
+    this.#waiting = false;
   }
 
   #report(): Report {

@@ -175,7 +175,8 @@ export class Worker {
   readonly #failed = new Set<Peer>();
   #begun = false;
   #error: Error | undefined;
-  #request: Exchange | undefined;
+  /** Those in flight, by method: the call and the wait. */
+  readonly #requests = new Map<string, Exchange>();
   #timer: NodeJS.Timeout | undefined;
   #steppedAt = Infinity;
   #quietUntil = -Infinity;
@@ -404,18 +405,21 @@ export class Worker {
 
   // Requests.
 
-  async #call({ seq, node, cluster, report }: Extract<Command, { kind: "send" }>): Promise<void> {
+  async #call({ seq, node, cluster, report, keepsWait }: Extract<Command, { kind: "send" }>): Promise<void> {
     const { name, address, zone, tags, capacity } = this.#options; // the node checks these
     const values = (metric: string) => report.running.map(([id]) => this.#runs.get(id)?.load.get(metric) ?? 0);
     const load = Object.fromEntries([...this.#metrics].map((metric) => [metric, values(metric)]));
-    const body = JSON.stringify({ name, id: this.#id, address, zone, tags, capacity, ...report, load });
+    const running = report.digest ? [] : report.running;
+    const body = JSON.stringify({ name, id: this.#id, address, zone, tags, capacity, ...report, running, load });
+    if (!keepsWait) this.#requests.get("GET")?.cancel("abandoned");
     const { result, peer, ...answer } = await this.#exchange(node, cluster, {
       method: "POST",
       path: this.#path,
       body,
     });
     const reply = result.kind === "reply" ? parseReply(result.value) : undefined;
-    if (reply || answer.status === 429) this.#failed.delete(peer);
+    const outdated = answer.status === 409 && report.digest;
+    if (reply || outdated || answer.status === 429) this.#failed.delete(peer);
     if (reply) {
       const before = this.#holder.detail;
       this.#step({ kind: "replied", seq, cluster: answer.cluster, reply });
@@ -427,7 +431,8 @@ export class Worker {
     const error = result.kind === "problem" ? rejection(result.problem) : new DroverError(text);
     error.message = `${peer.address}${answer.status ? ` answered ${answer.status}` : ""}: ${text}`;
     this.#step({ kind: "failed", seq, ...answer, error });
-    if (this.#holder.exited || this.#now() < this.#quietUntil) return; // after the exit, `run` throws the error
+    if (this.#holder.exited) return; // `run` throws the error
+    if (outdated || this.#now() < this.#quietUntil) return;
     this.#quietUntil = this.#now() + QUIET_MS;
     this.#log(`a call to the cluster has failed, and is repeated: ${error.message}`);
   }
@@ -439,7 +444,7 @@ export class Worker {
     this.#step({ kind: "waited", seq, failed: status !== 204 }); // the next call meets any error too
   }
 
-  /** It needs no timeout, because the next request cancels it. */
+  /** It needs no timeout, because the next of its kind cancels it. */
   async #exchange(node: number, cluster: string, request: Request) {
     const peer = this.#transport.seeds[node] ?? this.#transport.anyPeer();
     const answer = { status: 0, cluster: "" };
@@ -456,15 +461,15 @@ export class Worker {
         answer.cluster = String(headers["drover-cluster"] ?? "");
       },
     };
-    this.#request?.cancel("no answer in time");
+    this.#requests.get(request.method)?.cancel("no answer in time");
     if (request.method === "POST") {
       if (this.#failed.has(peer)) peer.leave();
       this.#failed.add(peer);
     }
     const exchange = this.#transport.exchange(peer, options, request.method === "GET" ? readText : readReply);
-    this.#request = exchange;
+    this.#requests.set(request.method, exchange);
     const result = await exchange.result;
-    if (this.#request === exchange) this.#request = undefined;
+    if (this.#requests.get(request.method) === exchange) this.#requests.delete(request.method);
     return { result, peer, ...answer };
   }
 
