@@ -30,6 +30,7 @@
 // # Own shards in your own processes
 //
 //   - [github.com/droverhq/drover/worker] tells a process which shards it owns, without a node inside or beside it.
+//   - [github.com/droverhq/drover/worker/workertest] tests its handler without a node.
 //
 // # Write a placement strategy
 //

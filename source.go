@@ -27,7 +27,7 @@ import (
 //go:embed internal/placement/*/*[^t].go internal/placement/*/*[^s]t.go internal/placement/scheduler/*/*[^t].go
 //go:embed internal/simulator/*/*[^t].go internal/simulator/*/*[^s]t.go internal/storage/replication/*[^t].go
 //go:embed internal/storage/replication/*[^s]t.go internal/worker/holder/*[^t].go internal/api/endpoint/*[^s]t.go
-//go:embed internal/api/endpoint/*[^t].go internal/api/wire/*[^t].go
+//go:embed internal/api/endpoint/*[^t].go internal/api/wire/*[^t].go worker/workertest/*[^t].go
 var source embed.FS
 
 func init() { hook.Source = source }

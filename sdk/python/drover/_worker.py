@@ -206,7 +206,7 @@ class Worker:
         with self._lock:
             id = self.shard_of(key)
             run = None if id is None else self._runs.get(id)
-            if not run or run.for_requests._stopped.is_set() or not self._holder.serving(run.grant, _clock()):
+            if not run or run.for_requests._stopped.is_set() or not self._holder.serving(run.grant, self._now()):
                 raise NotHeld("this worker does not hold the key's shard: look up its owner again")
             run.acquired += 1
         try:
@@ -217,6 +217,10 @@ class Worker:
                     run.acquired -= 1
                     if not run.acquired and run.for_requests._stopped.is_set():
                         post(self._io, self._settle, run)
+
+    def _now(self) -> float:
+        """Reads the clock of leases, which the test kit replaces."""
+        return _clock()
 
     def _is_forked(self) -> bool:
         return self._process not in (None, os.getpid())
@@ -229,7 +233,7 @@ class Worker:
     def _held(self, run: Run) -> bool:
         self._check_process()
         with self._lock:
-            return run.taken and self._runs.get(run.grant[0]) is run and self._holder.held(run.grant, _clock())
+            return run.taken and self._runs.get(run.grant[0]) is run and self._holder.held(run.grant, self._now())
 
     def _offer(self, run: Run) -> None:
         """Notes that a shard has loaded."""
@@ -274,7 +278,7 @@ class Worker:
     def _step(self, event: Callable[..., None] | None = None, *arguments: object) -> None:
         holder = self._holder
         with self._lock:
-            now = _clock()  # under the lock, so that no answer of `held` is ever taken back
+            now = self._now()  # under the lock, so that no answer of `held` is ever taken back
             pause, self._stepped_at = now - self._stepped_at, now
             blocked = holder.blocked(now)
             commands = holder.step(now, event, *arguments)

@@ -1,4 +1,4 @@
-"""Runs services in a test, with no node and no sockets, on a clock that only the test moves."""
+"""Runs services and workers in a test, with no node and no sockets, on a clock that only the test moves."""
 
 import asyncio
 import itertools
@@ -20,10 +20,11 @@ from ._service import Service
 from ._test_entries import Entries
 from ._test_index import Index, check_change, find
 from ._test_limits import check_limits
+from ._test_worker import HandlerResult, HandlerRun, WorkerKit
 from ._turn import EPOCH, MILLISECOND
 from .errors import BadMessage, Failed, Refused
 
-__all__ = ["Index", "Sent", "Simulator"]
+__all__ = ["HandlerResult", "HandlerRun", "Index", "Sent", "Simulator", "WorkerKit"]
 
 S = TypeVar("S")
 _Address = tuple[str, str]

@@ -1,4 +1,4 @@
-// Runs services in a unit test: in memory, without a node, and on a clock that the test moves.
+// Runs services and workers in a unit test: in memory, without a node, and on a clock that the test moves.
 
 import type { Arguments, CommandName, ReplyOf, ValuesOf } from "./api.ts";
 import { BadRequestError, FailedError, RefusedError } from "./errors.ts";
@@ -23,6 +23,8 @@ import { TestEntries } from "./testentries.ts";
 import { checkChange, find, type Index, type Indexed } from "./testindex.ts";
 import { checkLimits } from "./testlimits.ts";
 import { fitsAnEffect, TestLog } from "./testlog.ts";
+
+export { type HandlerResult, type HandlerRun, WorkerKit, type WorkerKitOptions } from "./testworker.ts";
 
 export type { Index };
 

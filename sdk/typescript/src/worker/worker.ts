@@ -12,6 +12,7 @@ import { checkName } from "../service/protocol.ts";
 import { errorText } from "../service/run.ts";
 import { SIGNALS, signalledWorkers } from "../signals.ts";
 import { createClock } from "./clock.ts";
+import { type Driver, drivers } from "./driver.ts";
 import { NotHeldError } from "./errors.ts";
 import { type Command, decodeReply, type Event, type Grant, Holder, parseReply } from "./holder.ts";
 
@@ -162,7 +163,9 @@ export class Worker {
   readonly #path: string;
   readonly #transport: Transport;
   readonly #holder: Holder;
-  readonly #now = createClock();
+  /** Only the test kit has one. */
+  readonly #driver: Driver | undefined;
+  readonly #now: () => number;
   readonly #exited = new AbortController();
   /** From their start until the holder knows of their end. */
   readonly #runs = new Map<number, Run>();
@@ -197,6 +200,13 @@ export class Worker {
     this.#transport = new Transport(options);
     const nodes = this.#transport.seeds.length;
     this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout, prepare });
+    this.#driver = drivers.get(options);
+    this.#now = this.#driver?.now ?? createClock();
+    this.#driver?.attach({
+      step: (event) => this.#step(event),
+      next: () => this.#holder.next(),
+      load: (id) => Object.fromEntries([...this.#metrics].map((m) => [m, this.#runs.get(id)?.load.get(m) ?? 0])),
+    });
   }
 
   /**
@@ -269,6 +279,7 @@ export class Worker {
     const closed: Run[] = [];
     let lost = 0;
     for (const command of commands) {
+      if (this.#driver?.intercept(command)) continue;
       if (command.kind === "send") void this.#call(command);
       else if (command.kind === "wait") void this.#wait(command);
       else if (command.kind === "start") commands.push(...this.#start(command, now));
@@ -283,7 +294,7 @@ export class Worker {
     clearTimeout(this.#timer);
     const delay = Math.min(Math.ceil(holder.next() - now), TICK_MS);
     if (holder.exited) this.#exited.abort();
-    else this.#timer = setTimeout(() => this.#step({ kind: "tick" }), delay);
+    else if (!this.#driver) this.#timer = setTimeout(() => this.#step({ kind: "tick" }), delay);
 
     for (const run of closed) {
       this.#draining.add(run);
@@ -359,7 +370,7 @@ export class Worker {
       wait: async (ms = Infinity) => {
         if (!run.taken && !signal.aborted) throw new Error("with prepare, await shard.take() before shard.wait()");
         this.#ready(run);
-        if (held()) await sleep(ms, signal);
+        if (held()) await (this.#driver?.sleep(ms, signal) ?? sleep(ms, signal));
         return !signal.aborted && held();
       },
       contains: (key) => (run.name ? key === run.name : shardOf(key, shards) === id),
