@@ -22,6 +22,11 @@ func WorkerLanguages() []Language {
 	}
 }
 
+// workerTests has the command that runs a new worker's tests, for each language with a library.
+var workerTests = map[string]string{
+	"typescript": "npm install && npm test", "python": "python3 -m unittest", "go": "go test",
+}
+
 // withNames turns the templates' numbers into names and data.
 var withNames = strings.NewReplacer(
 	"12 shards", "the names in `__NAME__.jsonl`",
@@ -31,12 +36,18 @@ var withNames = strings.NewReplacer(
 	`%d starts with epoch %d", shard.ID(),`, `%s starts with %s and epoch %d", shard.Name(), shard.Data(),`,
 	`%d stops", shard.ID()`, `%s stops", shard.Name()`,
 	"[]float64{500, 100, 100}[shard.ID()%3]", "100",
+	"New(t, 12,", "NewNamed(t,",
+	"Grant(1)", `GrantName("oslo", map[string]string{"url": "https://oslo.example"})`,
 	// TypeScript
 	"${shard.id} starts with", "${shard.name} starts with ${JSON.stringify(shard.data)} and",
 	"shard.id % 3 === 0 ? 500 : 100", "100",
+	"shards: 12", "named: true",
+	"await kit.grant(1)", `await kit.grant("oslo", { url: "https://oslo.example" })`,
 	// Python, and the rest of TypeScript
 	"{shard.id} starts with", "{shard.name} starts with {shard.data} and",
 	"500 if shard.id % 3 == 0 else 100", "100",
+	"shards=12", "named=True",
+	"kit.grant(1)", `kit.grant("oslo", {"url": "https://oslo.example"})`,
 	"{shard.id} stops", "{shard.name} stops",
 	// shell
 	`while read -r shard _; do echo "$shard cost $((shard % 3 ? 100 : 500))"; done`, `cut -f1 | sed "s/$/ cost 100/"`,
@@ -54,6 +65,9 @@ func (l Language) WorkerProject(name string, named bool) (map[string]string, err
 		err = errors.Join(err, p.copy(workerFiles, "worker/named/node.toml", "node.toml"),
 			p.copy(workerFiles, "worker/named/names.jsonl", name+".jsonl"))
 	}
+	if command := workerTests[l.Name]; command != "" {
+		p["README.md"] += "\nThe handler's tests need no node: `" + command + "`.\n"
+	}
 	fill := strings.NewReplacer("__NAME__", name, "__SOURCE__", l.Source, "__START__", l.Start)
 	for at, text := range p {
 		p[at] = fill.Replace(text)
@@ -70,9 +84,9 @@ func (l Language) WorkerProject(name string, named bool) (map[string]string, err
 	return p, errors.Join(err, p.copy(files, l.Name+"/template/VENDOR", "VENDOR"), p.addLibrary(l.Name))
 }
 
-// addWorkerPackage makes a project a Go module with a copy of package worker.
+// addWorkerPackage makes a project a Go module with a copy of package worker and its test kit.
 func (p project) addWorkerPackage(name string) error {
-	library, err := gosource.Of("worker")
+	library, err := gosource.Of("worker", "worker/workertest")
 	if err != nil {
 		return err
 	}

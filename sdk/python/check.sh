@@ -43,6 +43,6 @@ mkdir -p "$tmp"/{sdk/python,sdk/conformance,docs/services,docs/workers}
 cp -R bench conformance template tests "$tmp/sdk/python"
 cp -R ../conformance/*.json ../conformance/workers "$tmp/sdk/conformance"
 cp ../../docs/services/python.md "$tmp/docs/services"
-cp ../../docs/workers/libraries.md "$tmp/docs/workers"
+cp ../../docs/workers/{libraries,testing}.md "$tmp/docs/workers"
 cd "$tmp/sdk/python"
 "$tmp/env/bin/python" -W error -m unittest

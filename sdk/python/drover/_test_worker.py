@@ -367,7 +367,12 @@ class _DrivenWorker(Worker):
     """A worker without a network or a timer. One thread has its event loop."""
 
     def __init__(
-        self, handlers: dict[int, HandlerRun], handle: Callable[[Shard], object], prepare: bool, keep: bool, linger: float
+        self,
+        handlers: dict[int, HandlerRun],
+        handle: Callable[[Shard], object],
+        prepare: bool,
+        keep: bool,
+        linger: float,
     ) -> None:
         super().__init__("node.invalid:80", "test", "test", handle, prepare=prepare, keep=keep, linger=linger)
         self.changed = threading.Condition(self._lock)

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import logging
+import re
 import threading
 import unittest
 from typing import Any
@@ -10,7 +11,7 @@ from typing import Any
 from drover import NotHeld, Shard
 from drover.testing import HandlerResult, HandlerRun, WorkerKit
 
-from .support import shared_file
+from .support import SDK, shared_file
 
 
 class Player:
@@ -146,6 +147,12 @@ class KitTest(unittest.TestCase):
                         finally:
                             player.gate.set()
                             player.kit.timeout = 60
+
+    def test_the_manuals_move(self) -> None:
+        page = (SDK.parent.parent / "docs/workers/testing.md").read_text(encoding="utf-8")
+        names: dict[str, Any] = {"WorkerKit": WorkerKit}
+        exec(re.findall(r"```python\n(steps.*?)```", page, re.DOTALL)[0], names)
+        self.assertEqual(names["run"].wait(), ("handoff", None))
 
     def test_misuse_is_an_error(self) -> None:
         for options in ({}, {"shards": 0}, {"shards": 100_001}, {"shards": 1, "named": True}):
