@@ -2,6 +2,7 @@ import type { Arguments, CommandName, ReplyOf, ValuesOf } from "./api.ts";
 import type { Match, Query } from "./query.ts";
 import type { EffectContext, LogEntry, Service } from "./service/definition.ts";
 import { type Index } from "./testindex.ts";
+export { type HandlerResult, type HandlerRun, WorkerKit, type WorkerKitOptions } from "./testworker.ts";
 export type { Index };
 export interface TestKitOptions {
     /** The time at the start, in milliseconds since 1970. */

@@ -1,4 +1,4 @@
-// Runs services in a unit test: in memory, without a node, and on a clock that the test moves.
+// Runs services and workers in a unit test: in memory, without a node, and on a clock that the test moves.
 import { BadRequestError, FailedError, RefusedError } from "./errors.js";
 import { parse, stringify } from "./json.js";
 import { checkKey, packValue } from "./service/collection.js";
@@ -11,6 +11,7 @@ import { TestEntries } from "./testentries.js";
 import { checkChange, find } from "./testindex.js";
 import { checkLimits } from "./testlimits.js";
 import { fitsAnEffect, TestLog } from "./testlog.js";
+export { WorkerKit } from "./testworker.js";
 const MAX_STEPS = 100_000;
 /** Each service hosts the entity type that has its name. Work that a node would park makes the kit throw. */
 export class TestKit {

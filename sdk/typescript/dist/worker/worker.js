@@ -10,6 +10,7 @@ import { checkName } from "../service/protocol.js";
 import { errorText } from "../service/run.js";
 import { SIGNALS, signalledWorkers } from "../signals.js";
 import { createClock } from "./clock.js";
+import { drivers } from "./driver.js";
 import { NotHeldError } from "./errors.js";
 import { decodeReply, Holder, parseReply } from "./holder.js";
 /** The longest sleep, because timers stand still while the machine is suspended. */
@@ -67,7 +68,9 @@ export class Worker {
     #path;
     #transport;
     #holder;
-    #now = createClock();
+    /** Only the test kit has one. */
+    #driver;
+    #now;
     #exited = new AbortController();
     /** From their start until the holder knows of their end. */
     #runs = new Map();
@@ -103,6 +106,13 @@ export class Worker {
         this.#transport = new Transport(options);
         const nodes = this.#transport.seeds.length;
         this.#holder = new Holder({ nodes, home: randomInt(nodes), keep, linger, leaveTimeout, prepare });
+        this.#driver = drivers.get(options);
+        this.#now = this.#driver?.now ?? createClock();
+        this.#driver?.attach({
+            step: (event) => this.#step(event),
+            next: () => this.#holder.next(),
+            load: (id) => Object.fromEntries([...this.#metrics].map((m) => [m, this.#runs.get(id)?.load.get(m) ?? 0])),
+        });
     }
     /**
      * Works until SIGTERM, SIGINT or `leave`, and then hands off the shards. It outlasts any outage. It throws a
@@ -181,6 +191,8 @@ export class Worker {
         const closed = [];
         let lost = 0;
         for (const command of commands) {
+            if (this.#driver?.intercept(command))
+                continue;
             if (command.kind === "send")
                 void this.#call(command);
             else if (command.kind === "wait")
@@ -203,7 +215,7 @@ export class Worker {
         const delay = Math.min(Math.ceil(holder.next() - now), TICK_MS);
         if (holder.exited)
             this.#exited.abort();
-        else
+        else if (!this.#driver)
             this.#timer = setTimeout(() => this.#step({ kind: "tick" }), delay);
         for (const run of closed) {
             this.#draining.add(run);
@@ -283,7 +295,7 @@ export class Worker {
                     throw new Error("with prepare, await shard.take() before shard.wait()");
                 this.#ready(run);
                 if (held())
-                    await sleep(ms, signal);
+                    await (this.#driver?.sleep(ms, signal) ?? sleep(ms, signal));
                 return !signal.aborted && held();
             },
             contains: (key) => (run.name ? key === run.name : shardOf(key, shards) === id),
