@@ -103,7 +103,7 @@ func TestRenewalsShareABatch(t *testing.T) {
 		}
 		wg.Wait()
 		assert.Equal(t, []int{3}, batches)
-		assert.Equal(t, 4*linger, time.Since(began))
+		assert.Equal(t, 4*linger+50*time.Millisecond, time.Since(began), "the last arrival, and one round")
 	})
 }
 
