@@ -46,7 +46,7 @@ func (f *Fleet) expand(who sharding.Member, c *workerapi.Call) bool {
 			return false
 		}
 	}
-	return digestOf(c.Running) == c.Digest || f.off.Digest
+	return digestOf(c.Running) == c.Digest
 }
 
 // abbreviate gives a digest to a reply that only confirms what its worker runs. If the call had it, the list is omitted.

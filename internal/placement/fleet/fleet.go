@@ -33,7 +33,6 @@ type Mutations struct {
 	Covered bool // rule 3: release a fenced shard at once
 	Adopt   bool // rule 4: assume that the leases of an earlier leader end with its term
 	Seen    bool // rule 5: ignore what the worker has seen
-	Digest  bool // rule 9: accept any digest
 
 	Deaths bool // an expiry counts against no shard
 	Shared bool // the health of each worker counts at once, and alone

@@ -20,7 +20,9 @@ const (
 )
 
 // workerCounts shows what a run has covered.
-type workerCounts struct{ changes, fenced, failed, replaced, resized, quarantined, outages, prepared int }
+type workerCounts struct {
+	changes, fenced, failed, replaced, resized, quarantined, outages, prepared, digests int
+}
 
 // hold is a start of a shard.
 type hold struct {

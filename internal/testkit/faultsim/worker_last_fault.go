@@ -24,10 +24,11 @@ const (
 
 // lastFault is the state of the fault that ends a run.
 type lastFault struct {
-	began, deadly, outage bool
-	until                 int64
-	deaths                int
-	quarantined           bool
+	began, deadly bool
+	until         int64
+	deaths        int
+	quarantined   bool
+	owners        map[sharding.Member]bool // when an outage began; a worker that has run nothing is evacuated
 }
 
 // awaitsLastFault begins that fault, and reports whether the run has to go on for it.
@@ -49,7 +50,7 @@ func (w *world) awaitsLastFault() bool {
 		w.poison(0, last.until)
 	case w.opts.Seed%4 == 3 && len(owners) > 1:
 		lasts := outageSpread + w.upTo(5*time.Second)
-		*last = lastFault{began: true, outage: true, until: w.now + int64(lasts+2*outageSpread)}
+		*last = lastFault{began: true, until: w.now + int64(lasts+2*outageSpread), owners: owners}
 		w.failAllChecks(lasts)
 		x.counts.outages++
 	}
@@ -103,7 +104,7 @@ func (w *world) failAllChecks(lasts time.Duration) {
 func (w *world) judgeLastFault(e metadata.Explanation) {
 	last, shard := &w.workers.last, e.Record.Shard
 	switch {
-	case last.outage && w.now < last.until && e.Decision.Cause == protocol.CauseHealth:
+	case last.owners[e.Record.Owner] && w.now < last.until && e.Decision.Cause == protocol.CauseHealth:
 		w.fail("I44", "shard %d is evacuated because of a fault that all workers share", shard)
 	case !last.began || e.Reason != metadata.ReasonQuarantined:
 	case !last.deadly || shard != 0:

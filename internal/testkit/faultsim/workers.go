@@ -3,6 +3,7 @@ package faultsim
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/placement/coordinator"
@@ -248,7 +249,14 @@ func (k *worker) relay(p *process, c holder.Send) {
 	}
 	w.net.datagram(p, leader, func() {
 		w.request++
+		calls := []workerapi.Call{c.Call}
 		w.workers.answers[w.request] = func(a coordinator.WorkersAnswered) {
+			if a.Err == "" && a.Replies[0].LeaseMS > 0 && c.Call.Digest != "" {
+				w.workers.counts.digests++
+				if !slices.Equal(calls[0].Running, c.Running) { // rule 9
+					w.fail("workers", "%v runs %v, but its digest stands for %v", k.member, c.Running, calls[0].Running)
+				}
+			}
 			w.net.datagram(leader, p, func() {
 				switch {
 				case a.Err != "":
@@ -262,7 +270,7 @@ func (k *worker) relay(p *process, c holder.Send) {
 				}
 			})
 		}
-		leader.stepMachine(coordinator.WorkersCalled{ID: w.request, Type: workerType, Calls: []workerapi.Call{c.Call}})
+		leader.stepMachine(coordinator.WorkersCalled{ID: w.request, Type: workerType, Calls: calls})
 	})
 }
 

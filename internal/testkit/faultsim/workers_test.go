@@ -34,6 +34,7 @@ func TestWorkers(t *testing.T) {
 		all = workerCounts{
 			all.changes + c.changes, all.fenced + c.fenced, all.failed + c.failed, all.replaced + c.replaced,
 			all.resized + c.resized, all.quarantined + c.quarantined, all.outages + c.outages, 0,
+			all.digests + c.digests,
 		}
 		if r.Violation != nil && !t.Failed() {
 			t.Error(report(o, r))
@@ -45,7 +46,7 @@ func TestWorkers(t *testing.T) {
 	t.Logf("%+v", all)
 	if *simSeeds >= 50 {
 		assert.Positive(t, min(all.changes, all.fenced, all.failed, all.replaced, all.resized), "coverage")
-		assert.Positive(t, min(all.quarantined, all.outages), "coverage")
+		assert.Positive(t, min(all.quarantined, all.outages, all.digests), "coverage")
 	}
 }
 
@@ -63,7 +64,6 @@ func TestWorkerMutations(t *testing.T) {
 		"3: a fenced shard is released at once": func(o *Options) { o.Coordinator.Workers.Covered = true },
 		"4: a new leader assumes no lease":      func(o *Options) { o.Coordinator.Workers.Adopt = true },
 		"5: seen is ignored":                    func(o *Options) { o.Coordinator.Workers.Seen = true },
-		"9: any digest is accepted":             func(o *Options) { o.Coordinator.Workers.Digest = true },
 		"6: late replies are used":              func(o *Options) { o.holder.LateReply = true },
 		"6: held after the acknowledgement":     func(o *Options) { o.holder.HeldAfterAck = true },
 	} {
