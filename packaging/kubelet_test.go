@@ -159,7 +159,7 @@ func (k *kubelet) runOnce(p *pod) error {
 		if failure := <-c.exited; failure != nil {
 			phase = "Failed"
 		}
-		err = errors.Join(err, do("umount -R "+c.root))
+		err = errors.Join(err, do("umount -R "+filepath.Dir(c.root)))
 	}
 	return errors.Join(err, do("ip netns del "+name),
 		k.api("PATCH", "/pods/"+name+"/status", `{"status":{"phase":"`+phase+`"}}`, nil))
@@ -234,7 +234,7 @@ func (k *kubelet) stopPod(ctx context.Context, p *pod) (err error) {
 	for _, c := range slices.Backward(p.processes) {
 		c.cmd.Process.Signal(syscall.SIGTERM)
 		cancelKill := context.AfterFunc(grace, func() { c.cmd.Process.Kill() })
-		err = errors.Join(err, <-c.exited, do("umount -R "+c.root))
+		err = errors.Join(err, <-c.exited, do("umount -R "+filepath.Dir(c.root)))
 		cancelKill()
 	}
 	k.setHost(name, "")
@@ -318,7 +318,8 @@ func (k *kubelet) startContainer(p *pod, spec container) error {
 	}
 	dir := filepath.Join(p.dir, spec.Name)
 	c := &process{container: spec, pod: p, root: filepath.Join(dir, "root"), exited: make(chan error, 1)}
-	script := fmt.Sprintf(`mkdir -p %[1]s/up %[1]s/work %[1]s/root; cd %[1]s
+	// Linux refuses an upper directory that is on an overlay itself, as all files of a CI job's container are.
+	script := fmt.Sprintf(`mkdir -p %[1]s; mount -t tmpfs none %[1]s; cd %[1]s; mkdir up work root
 		mount -t overlay none -o lowerdir=%s,upperdir=up,workdir=work root
 		mkdir -p root/proc root/etc; mount --bind /proc root/proc
 		touch root/etc/hosts; mount --bind %s/hosts root/etc/hosts`, dir, img.root, k.dir)

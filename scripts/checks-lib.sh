@@ -110,9 +110,9 @@ http_and_json_packages() {
     awk '/ (net\/http|encoding\/json) / { print $1 }' | grep -vxFf <(raced_packages)
 }
 
-# Module bytes depend on the Go release: with another one there is nothing to compare.
+# Module bytes depend on the Go release: with another one there is nothing to compare, which is an error in CI.
 verify_wasm() {
-  if grep -qx "toolchain=$(go env GOVERSION)" strategies/build.sh; then
+  if [[ ${CI-} ]] || grep -qx "toolchain=$(go env GOVERSION)" strategies/build.sh; then
     make verify-wasm
   else
     echo "NOT CHECKED: the committed modules in Go, which strategies/build.sh builds with another release of Go"
@@ -120,10 +120,9 @@ verify_wasm() {
   fi
 }
 
-# A machine that is a container itself may run no others. CI then builds the package, but does not install it.
-# GitHub's machines can, and their result admits a release.
+# A machine that is a container itself may run no others. Outside CI, the package is then built but not installed.
 packages() {
-  if [[ $TIER == long || ${GITHUB_ACTIONS-} ]] || ALL_CONTAINERS=1 gotest ./packaging -run TestComputerBoots; then
+  if [[ $TIER == long || ${CI-} ]] || ALL_CONTAINERS=1 gotest ./packaging -run TestComputerBoots; then
     make packages TEST_FLAGS="-count=1 -exec 'env -u GOGC'" PACKAGES_FLAGS="$VERBOSE ${*@Q}"
   else
     echo "NOT CHECKED: the installation of packages, because no container boots on this machine"
