@@ -39,7 +39,7 @@ build() { # output
 documents() { # folder: what a reader needs without a checkout
   mkdir -p "$1"
   cp README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md "$1"
-  git ls-files docs | "$tar" -cf - -T - | "$tar" -xf - -C "$1"
+  git ls-files docs changelog | "$tar" -cf - -T - | "$tar" -xf - -C "$1"
   # A link to a file that is not shipped leads to the source.
   local page target source=https://github.com/droverhq/drover/blob/$revision
   find "$1" -name '*.md' | while read -r page; do

@@ -54,7 +54,7 @@ matching() {
 }
 
 # Other Markdown files may be compiled into the program, as the READMEs of templates are.
-not_prose=(':(exclude,glob)'{'*.md','**/DESIGN.md','docs/**/*.md','docs/**/*.png'})
+not_prose=(':(exclude,glob)'{'*.md','**/DESIGN.md','changelog/*.md','docs/**/*.md','docs/**/*.png'})
 
 # content_key ROW prints the hash of all code and of the row's pages.
 content_key() {
