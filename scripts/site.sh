@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the manual as a website in site/ with mdBook, and checks its links and anchors with lychee. The navigation
-# has the sections and pages of docs/README.md, in the same order.
+# has the sections and pages of docs/README.md, in the same order, and then those of docs/internals/README.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -32,6 +32,7 @@ navigation() {
       echo "- [$(sed -n '/^# /{s///p;q;}' "docs/$page")](${page/README.md/index.md})"
     fi
   done
+  sed -nE 's|^\* (\[.*\]\()([a-z]+\.md\))$|  - \1internals/\2|p' docs/internals/README.md
 }
 
 # lychee takes placeholders such as scheme://host:port for file names.
