@@ -320,3 +320,15 @@ func (s *Snapshot) MixedVersions() bool {
 	}
 	return false
 }
+
+// Hold returns the reason for which no strategy should plan a move now, "" where there is none: there is nowhere to go,
+// or a rolling upgrade is under way.
+func (s *Snapshot) Hold() string {
+	switch {
+	case len(s.Candidates) == 0:
+		return "no candidates"
+	case s.MixedVersions():
+		return "candidates run different versions"
+	}
+	return ""
+}

@@ -77,7 +77,7 @@ printf '%s ' $step >>build/ran; [ "$FAIL" != $step ]`
 func TestGoProjectIsSmall(t *testing.T) {
 	files, err := Languages()[0].Project("mine", "drover")
 	require.NoError(t, err)
-	assert.LessOrEqual(t, len(files), 62)
+	assert.Less(t, len(files), 60)
 	assert.NotContains(t, files["go.mod"]+files["drover/go.mod"], "indirect", "it needs no download")
 }
 
