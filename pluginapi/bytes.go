@@ -53,6 +53,14 @@ func copyNumbers[T uint32 | uint64](dst []T, b []byte) bool {
 	return true
 }
 
+// putNumbers is the reverse of copyNumbers: it fills b with the numbers.
+func putNumbers[T uint32 | uint64](b []byte, numbers []T) bool {
+	if readsWords {
+		copy(b, unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(numbers))), len(numbers)*int(unsafe.Sizeof(T(0)))))
+	}
+	return readsWords
+}
+
 // shareNumbers returns the numbers in b without a copy, which spares a guest the fuel to grow, clear and fill as much
 // memory again. Only wasm is known to be little-endian and to allow any alignment: elsewhere it returns nil, as it does
 // for no numbers.

@@ -54,6 +54,11 @@ func appendText(dst []byte, s string) []byte {
 	return append(appendHead(dst, majorText, uint64(len(s))), s...)
 }
 
+// appendKey is appendText for fewer than 24 bytes. It is inlined, so a constant takes no call.
+func appendKey(dst []byte, key string) []byte {
+	return append(append(dst, majorText|byte(len(key))), key...)
+}
+
 func appendBytes(dst, b []byte) []byte {
 	return append(appendHead(dst, majorBytes, uint64(len(b))), b...)
 }
@@ -83,26 +88,34 @@ func typedArray(dst []byte, tag uint64, n, width int) (all, room []byte) {
 func appendUint16s(dst []byte, vs []uint32) []byte {
 	dst, room := typedArray(dst, tagUint16, len(vs), 2)
 	start := unsafe.Pointer(unsafe.SliceData(room))
-	for i, v := range vs {
-		putLE16((*[2]byte)(unsafe.Add(start, 2*i))[:], uint16(v)) // NoOwner becomes all bits set
+	whole := len(vs) &^ 3
+	for i := 0; i < whole; i += 4 { // NoOwner becomes all bits set
+		v := (*[4]uint32)(vs[i : i+4])
+		putLE64((*[8]byte)(unsafe.Add(start, 2*i))[:],
+			uint64(v[0]&low16|v[1]<<16)|uint64(v[2]&low16|v[3]<<16)<<32)
+	}
+	for i := whole; i < len(vs); i++ {
+		putLE16(room[2*i:], uint16(vs[i]))
 	}
 	return dst
 }
 
 func appendUint32s(dst []byte, vs []uint32) []byte {
 	dst, room := typedArray(dst, tagUint32, len(vs), 4)
-	start := unsafe.Pointer(unsafe.SliceData(room))
-	for i, v := range vs {
-		putLE32((*[4]byte)(unsafe.Add(start, 4*i))[:], v)
+	if !putNumbers(room, vs) {
+		for i, v := range vs {
+			putLE32(room[4*i:], v)
+		}
 	}
 	return dst
 }
 
 func appendUint64s(dst []byte, vs []uint64) []byte {
 	dst, room := typedArray(dst, tagUint64, len(vs), 8)
-	start := unsafe.Pointer(unsafe.SliceData(room))
-	for i, v := range vs {
-		putLE64((*[8]byte)(unsafe.Add(start, 8*i))[:], v)
+	if !putNumbers(room, vs) {
+		for i, v := range vs {
+			putLE64(room[8*i:], v)
+		}
 	}
 	return dst
 }

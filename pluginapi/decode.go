@@ -51,17 +51,6 @@ func decodeInput(data []byte, alias bool) (*Input, error) {
 	return d.in, nil
 }
 
-// another returns one more node: one of those made already, if any is left, for copying so large a value takes a guest
-// long.
-func (s *Snapshot) another() *Node {
-	if n := len(s.Nodes); n < cap(s.Nodes) {
-		s.Nodes = s.Nodes[:n+1]
-	} else {
-		s.Nodes = append(s.Nodes, Node{})
-	}
-	return &s.Nodes[len(s.Nodes)-1]
-}
-
 type inputDecoder struct {
 	*reader
 	in                                    *Input
@@ -129,16 +118,7 @@ func (d *inputDecoder) field(key string) (err error) {
 		s.Type, err = d.text()
 	case "nodes":
 		d.got |= 1 << 6
-		d.nodes = d.count(leastNode)
-		s.Nodes = make([]Node, 0, d.nodes)
-		err = d.list(func() error {
-			n, start := s.another(), d.pos
-			if d.quickNode(n) {
-				return nil
-			}
-			d.pos, *n = start, Node{}
-			return d.node(n)
-		})
+		s.Nodes, err = d.nodeList()
 	case "config":
 		var raw []byte
 		if raw, err = d.raw(); err == nil {
@@ -191,22 +171,58 @@ func (d *inputDecoder) field(key string) (err error) {
 		s.Revision, err = d.uint()
 	case "candidates":
 		d.got |= 1 << 10
-		s.Candidates = make([]int, 0, d.count(1))
-		var it items
-		if it, err = d.array(); err != nil {
-			return err
-		}
-		for i := 0; d.next(&it); i++ {
-			n, err := d.index()
-			if err != nil {
-				return atIndex(err, i)
-			}
-			s.Candidates = append(s.Candidates, n)
-		}
+		s.Candidates, err = d.indices()
 	default:
 		err = d.skip(0)
 	}
 	return err
+}
+
+// nodeList does without reader.list, whose two calls for each element would cost a guest a sixth as much as the node.
+func (d *inputDecoder) nodeList() ([]Node, error) {
+	d.nodes = d.count(leastNode)
+	nodes := make([]Node, d.nodes)
+	it, err := d.array()
+	if err != nil {
+		return nil, err
+	}
+	i := 0
+	for ; d.next(&it); i++ {
+		if i == len(nodes) {
+			nodes = append(nodes, Node{})
+		}
+		n, start := &nodes[i], d.pos
+		if d.quickNode(n) {
+			continue
+		}
+		d.pos, *n = start, Node{}
+		if err := d.node(n); err != nil {
+			return nil, atIndex(err, i)
+		}
+	}
+	return nodes[:i], nil
+}
+
+// indices reads an array of node indices.
+func (r *reader) indices() ([]int, error) {
+	list := make([]int, 0, r.count(1))
+	it, err := r.array()
+	if err != nil {
+		return nil, err
+	}
+	for r.next(&it) {
+		if rest := r.data[r.pos:]; len(rest) > 2 && rest[0] == majorUint|25 { // most in a large cluster, without a call
+			list = append(list, int(rest[1])<<8|int(rest[2]))
+			r.pos += 3
+			continue
+		}
+		n, err := r.index()
+		if err != nil {
+			return nil, atIndex(err, len(list))
+		}
+		list = append(list, n)
+	}
+	return list, nil
 }
 
 // memo reads a byte string of at most MaxMemo bytes. An empty one is nil.

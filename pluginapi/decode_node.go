@@ -59,7 +59,13 @@ func (d *inputDecoder) quickNode(n *Node) bool {
 	first := unsafe.Add(unsafe.Pointer(unsafe.SliceData(d.padded)), d.pos-d.paddedFrom)
 	keys := *(*byte)(first) - majorMap - byte(len(requiredOfNode)) // counts the optional ones down
 	d.wrong = 0
-	p := d.quickText(d.key(unsafe.Add(first, 1), wordAddr), &n.Addr)
+	// What a strategy has not declared is empty, and is passed over without a call.
+	p := d.key(unsafe.Add(first, 1), wordAddr)
+	if *(*byte)(p) == majorText {
+		p = unsafe.Add(p, 1)
+	} else {
+		p = d.quickText(p, &n.Addr)
+	}
 	if differs(p, wordLoad) == 0 {
 		p, keys = d.quickLoad(d.key(p, wordLoad), n), keys-1
 	}
@@ -73,9 +79,14 @@ func (d *inputDecoder) quickNode(n *Node) bool {
 	if differs(p, wordCoord) == 0 {
 		p, keys = d.quickCoord(d.key(p, wordCoord), n), keys-1
 	}
-	n.Roles, p = cut(&d.roles, d.key(p, wordRoles), majorArray, d)
-	for i := 0; i < len(n.Roles) && d.within(p); i++ {
-		p = d.quickText(p, &n.Roles[i])
+	p = d.key(p, wordRoles)
+	if *(*byte)(p) == majorArray {
+		p = unsafe.Add(p, 1)
+	} else {
+		n.Roles, p = cut(&d.roles, p, majorArray, d)
+		for i := 0; i < len(n.Roles) && d.within(p); i++ {
+			p = d.quickText(p, &n.Roles[i])
+		}
 	}
 	p = d.key(p, wordState)
 	if differs(p, wordUp) == 0 {
@@ -85,10 +96,20 @@ func (d *inputDecoder) quickNode(n *Node) bool {
 		p = d.quickText(p, &state)
 		n.State, _ = ParseNodeState(state)
 	}
-	n.Weight, p = d.quickUint(d.key(p, wordWeight))
+	p = d.key(p, wordWeight)
+	if b := (*[2]byte)(p); b[0] == majorUint|24 {
+		n.Weight, p = uint64(b[1]), unsafe.Add(p, 2)
+	} else {
+		n.Weight, p = d.quickUint(p)
+	}
 	p = d.quickText(d.key(p, wordVersion), &n.Version)
 	d.wrong |= (word(p) ^ wordIncarnation) | (word(unsafe.Add(p, 8))^wordTion)<<32 | uint64(keys)
-	p = d.quickText(unsafe.Add(p, 12), &n.Incarnation)
+	p = unsafe.Add(p, 12)
+	if *(*byte)(p) == majorText {
+		p = unsafe.Add(p, 1)
+	} else {
+		p = d.quickText(p, &n.Incarnation)
+	}
 	d.pos += int(uintptr(p) - uintptr(first))
 	return d.within(p)
 }

@@ -45,12 +45,12 @@ func (p *Parts) AppendInput(dst []byte, op Op, whole *Snapshot, shards []uint32)
 	dst = appendHead(appendText(dst, "nodes"), majorArray, uint64(len(s.Nodes)))
 	var narrowed Node
 	for i := range s.Nodes {
-		n := &s.Nodes[i]
+		n, figures := &s.Nodes[i], allFigures
 		if p != nil {
 			p.copyNode(&narrowed, n)
-			n = &narrowed
+			n, figures = &narrowed, p.figures
 		}
-		dst = n.append(dst)
+		dst = n.append(dst, figures)
 	}
 	if s.Config != nil {
 		dst = appendText(dst, "config")
@@ -117,9 +117,11 @@ func appendColumn(dst []byte, column []uint32, nodes int) []byte {
 	return appendUint32s(dst, column)
 }
 
-func (n *Node) append(dst []byte) []byte {
-	var known uint32 // a bit for each figure
-	for i := range loadFigures {
+// append encodes a node with those of its known figures whose bit is set.
+func (n *Node) append(dst []byte, set uint32) []byte {
+	var known uint32
+	for ; set != 0; set &= set - 1 {
+		i := bits.TrailingZeros32(set)
 		if n.Load.figure(i).Known {
 			known |= 1 << i
 		}
@@ -132,47 +134,47 @@ func (n *Node) append(dst []byte) []byte {
 		}
 	}
 	dst = appendHead(dst, majorMap, keys)
-	dst = appendText(appendText(dst, "addr"), n.Addr)
+	dst = appendText(appendKey(dst, "addr"), n.Addr)
 	if figures > 0 {
-		dst = appendHead(appendText(dst, "load"), majorMap, figures)
+		dst = appendHead(appendKey(dst, "load"), majorMap, figures)
 		const beforeMetrics = 1<<figuresBeforeMetrics - 1
 		dst = n.Load.appendFigures(dst, known&beforeMetrics)
 		if len(n.Metrics) > 0 {
-			dst = appendHead(appendText(dst, "metrics"), majorMap, uint64(len(n.Metrics)))
+			dst = appendHead(appendKey(dst, "metrics"), majorMap, uint64(len(n.Metrics)))
 			for _, m := range inKeyOrder(n.Metrics) {
 				dst = appendUint(appendText(dst, m.Name), m.Value)
 			}
 		}
 		dst = n.Load.appendFigures(dst, known&^beforeMetrics)
 	}
-	dst = appendText(appendText(dst, "name"), n.Name)
+	dst = appendText(appendKey(dst, "name"), n.Name)
 	if len(n.Tags) > 0 {
-		dst = appendHead(appendText(dst, "tags"), majorMap, uint64(len(n.Tags)))
+		dst = appendHead(appendKey(dst, "tags"), majorMap, uint64(len(n.Tags)))
 		for _, t := range inKeyOrder(n.Tags) {
 			dst = appendText(appendText(dst, t.Key), t.Value)
 		}
 	}
 	if n.Zone != "" {
-		dst = appendText(appendText(dst, "zone"), n.Zone)
+		dst = appendText(appendKey(dst, "zone"), n.Zone)
 	}
 	if !n.Coord.IsZero() {
-		dst = n.Coord.append(appendText(dst, "coord"))
+		dst = n.Coord.append(appendKey(dst, "coord"))
 	}
-	dst = appendHead(appendText(dst, "roles"), majorArray, uint64(len(n.Roles)))
+	dst = appendHead(appendKey(dst, "roles"), majorArray, uint64(len(n.Roles)))
 	for _, role := range n.Roles {
 		dst = appendText(dst, role)
 	}
-	dst = appendText(appendText(dst, "state"), n.State.String())
-	dst = appendUint(appendText(dst, "weight"), n.Weight)
-	dst = appendText(appendText(dst, "version"), n.Version)
-	return appendText(appendText(dst, "incarnation"), n.Incarnation)
+	dst = appendKey(appendKey(dst, "state"), n.State.String())
+	dst = appendUint(appendKey(dst, "weight"), n.Weight)
+	dst = appendText(appendKey(dst, "version"), n.Version)
+	return appendText(appendKey(dst, "incarnation"), n.Incarnation)
 }
 
 // appendFigures appends those whose bit is set.
 func (l *NodeLoad) appendFigures(dst []byte, set uint32) []byte {
 	for ; set != 0; set &= set - 1 {
 		i := bits.TrailingZeros32(set)
-		dst = appendUint(appendText(dst, loadKeys[i].name), l.figure(i).Value)
+		dst = appendUint(appendKey(dst, loadKeys[i].name), l.figure(i).Value)
 	}
 	return dst
 }
@@ -180,6 +182,7 @@ func (l *NodeLoad) appendFigures(dst []byte, set uint32) []byte {
 const (
 	loadFigures         = 22 // the number of fields of NodeLoad
 	figuresBeforeShards = 11
+	allFigures          = uint32(1<<loadFigures - 1)
 
 	// How many figures of a node, and columns of the shards, have a key that sorts before "metrics".
 	figuresBeforeMetrics = 13

@@ -28,7 +28,7 @@ func TestQuickNodeReadsAsNodeDoes(t *testing.T) {
 			}
 			n.Metrics = []NodeMetric{{"a", r.Uint64() >> r.IntN(64)}, {"b" + some(40), 0}}[:r.IntN(3)]
 		}
-		data := n.append(nil)
+		data := n.append(nil, allFigures)
 		honest := len(data)
 		data = append(data, make([]byte, r.IntN(30))...)
 		if round%2 == 1 {
@@ -69,7 +69,7 @@ func TestQuickNodeStaysWithinItsMargin(t *testing.T) {
 		key := long[1:] + string(rune('a'+i))
 		n.Tags, n.Metrics = append(n.Tags, Tag{key, long}), append(n.Metrics, NodeMetric{key, 1 << 60})
 	}
-	data := slices.Grow(n.append(nil), quickMargin) // the rest of the node lies in the margin of each part
+	data := slices.Grow(n.append(nil, allFigures), quickMargin) // the rest of the node lies in the margin of each part
 	for size := len(data); size > 0; size -= 97 {
 		d := inputDecoder{reader: &reader{data: data[:size], alias: true}}
 		require.Equal(t, size == len(data), d.quickNode(&Node{}))
@@ -80,7 +80,7 @@ func TestQuickNodeStaysWithinItsMargin(t *testing.T) {
 // A key may come once, in the quick way too.
 func TestQuickNodeRefusesAKeyThatComesTwice(t *testing.T) {
 	n := Node{Name: "a", Addr: "a", Incarnation: "a", State: StateUp, Version: "1", Zone: "z", Weight: 100}
-	data := n.append(nil)
+	data := n.append(nil, allFigures)
 	data[0]++
 	data = append(appendText(appendText(data, "zone"), "y"), make([]byte, 20)...)
 	d := inputDecoder{reader: &reader{data: data}}
@@ -172,4 +172,23 @@ func TestPlacementOfADecodedInput(t *testing.T) {
 func strings2(data, part []byte) [][]byte {
 	before, after, _ := strings.Cut(string(data), string(part))
 	return [][]byte{[]byte(before), []byte(after)}
+}
+
+// Names of any length compare as strings do, wherever they differ.
+func TestNameLess(t *testing.T) {
+	const name = "abcdefghijklmnopqrstuvwxy"
+	var names []string
+	for n := range len(name) + 1 {
+		names = append(names, name[:n])
+		for at := range n {
+			names = append(names, name[:at]+"\x00"+name[at+1:n], name[:at]+"\xe1"+name[at+1:n])
+		}
+	}
+	for _, a := range names {
+		for _, b := range names {
+			if nameLess(a, b) != (a < b) {
+				t.Fatalf("nameLess(%q, %q) is %t", a, b, !(a < b))
+			}
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package pluginapi
 
 import (
+	"math/bits"
 	"slices"
 	"strings"
 )
@@ -105,7 +106,7 @@ type Parts struct {
 	names                          []string
 	addr, incarnation, roles, zone bool
 	tags, coord, metrics           bool
-	figures                        []int // indices into NodeLoad.fields
+	figures                        uint32 // a bit for each of NodeLoad.fields
 }
 
 // PartsOf returns the set of some names, as Reader has them. It ignores unknown ones, which are for a later host.
@@ -122,7 +123,7 @@ func PartsOf(names ...string) *Parts {
 	p.tags, p.coord, p.metrics = has("tags"), has("coord"), has("load.metrics")
 	for i, f := range new(NodeLoad).fields() {
 		if has("load." + f.key) {
-			p.figures = append(p.figures, i)
+			p.figures |= 1 << i
 		}
 	}
 	return p
@@ -210,7 +211,8 @@ func (p *Parts) copyNode(to, from *Node) {
 	copyIf(p.tags, &to.Tags, &from.Tags)
 	copyIf(p.coord, &to.Coord, &from.Coord)
 	copyIf(p.metrics, &to.Metrics, &from.Metrics)
-	for _, i := range p.figures {
+	for set := p.figures; set != 0; set &= set - 1 {
+		i := bits.TrailingZeros32(set)
 		*to.Load.figure(i) = *from.Load.figure(i)
 	}
 }

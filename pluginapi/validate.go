@@ -1,6 +1,10 @@
 package pluginapi
 
-import "strconv"
+import (
+	"math/bits"
+	"strconv"
+	"unsafe"
+)
 
 // Validate checks what every strategy may rely on: nodes sorted by name without duplicates; candidates ascending
 // without duplicates; indices that point at nodes and shards; columns as long as the owners. shards are those of an
@@ -42,7 +46,7 @@ func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit, secondLim
 		return invalid("memo", -1, memoTooLong(len(s.Memo)))
 	}
 	for i := 1; i < nodes; i++ {
-		if s.Nodes[i-1].Name < s.Nodes[i].Name {
+		if nameLess(s.Nodes[i-1].Name, s.Nodes[i].Name) {
 			continue
 		}
 		if s.Nodes[i].Name == s.Nodes[i-1].Name {
@@ -113,6 +117,23 @@ func (s *Snapshot) validate(shards []uint32, ownerLimit, standbyLimit, secondLim
 		}
 	}
 	return nil
+}
+
+// nameLess returns a < b. It compares eight bytes at a time where it can, which Go's runtime does not do in wasm.
+func nameLess(a, b string) bool {
+	n := min(len(a), len(b))
+	if !readsWords || n < 8 {
+		return a < b
+	}
+	p, q := unsafe.Pointer(unsafe.StringData(a)), unsafe.Pointer(unsafe.StringData(b))
+	for i := 0; i < n; i += 8 {
+		at := min(i, n-8) // the last word overlaps the one before
+		if x, y := word(unsafe.Add(p, at)), word(unsafe.Add(q, at)); x != y {
+			shift := bits.TrailingZeros64(x^y) & 56
+			return byte(x>>shift) < byte(y>>shift)
+		}
+	}
+	return len(a) < len(b)
 }
 
 // validateColumns checks that each column that is told has one element a shard.
