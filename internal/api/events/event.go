@@ -126,6 +126,8 @@ type Event struct {
 	Warning bool      `json:"warning"`
 	Text    string    `json:"text"` // what has happened, as a sentence
 	Why     string    `json:"why,omitempty"`
+	// Summary marks an event of a worker type that sums up a period. Time is then that of its first change.
+	Summary bool `json:"summary,omitempty"`
 
 	Node     sharding.NodeID   `json:"node,omitempty"`
 	Type     sharding.TypeName `json:"type,omitempty"`
@@ -193,6 +195,10 @@ func (e *Event) add(s Step) {
 	if len(e.Shards) < mostListed {
 		e.Shards = append(e.Shards, s)
 	}
+	e.addFlow(s)
+}
+
+func (e *Event) addFlow(s Step) {
 	for i := range e.Flows {
 		if f := &e.Flows[i]; f.From == s.From && f.To == s.To {
 			f.Count++

@@ -48,7 +48,7 @@ func (h *History) add(e *Event) {
 	h.events = append(h.events, e)
 	h.count(e, 1)
 	for h.summarised > summaryBytes {
-		k := slices.IndexFunc(h.events, (*Event).isSummary)
+		k := slices.IndexFunc(h.events, func(e *Event) bool { return e.Summary })
 		h.count(h.events[k], -1)
 		h.events = slices.Delete(h.events, k, k+1)
 	}
@@ -62,7 +62,7 @@ func (h *History) add(e *Event) {
 
 func (h *History) count(e *Event, sign int) {
 	h.bytes += sign * e.size()
-	if e.isSummary() {
+	if e.Summary {
 		h.summarised += sign * e.size()
 	}
 }

@@ -138,15 +138,19 @@ func shadowChange(t sharding.TypeName, v metadata.ShadowView) Event {
 	return Event{Kind: ShadowSet, Type: t, Text: text}
 }
 
+func ends(flows []Flow) (from, to []string) {
+	for _, f := range flows {
+		from, to = append(from, string(f.From)), append(to, string(f.To))
+	}
+	return from, to
+}
+
 func whatShardsDo(e *Event) string {
 	who, were, are := fmt.Sprintf("%d shards of %s", e.Count, e.Type), "were", "are"
 	if e.Count == 1 {
 		who, were, are = fmt.Sprintf("Shard %d of %s", e.Shards[0].Shard, e.Type), "was", "is"
 	}
-	var from, to []string
-	for _, f := range e.Flows {
-		from, to = append(from, string(f.From)), append(to, string(f.To))
-	}
+	from, to := ends(e.Flows)
 	way := nodes(" from ", from) + nodes(" to ", to)
 
 	switch e.Kind {

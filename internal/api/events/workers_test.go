@@ -2,6 +2,7 @@ package events
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -72,4 +73,97 @@ func TestACrashLoopDisplacesOnlySummaries(t *testing.T) {
 	news := f.news()
 	assert.Equal(t, "1 worker of poller did not renew the lease: w3998.", news[len(news)-1])
 	assert.LessOrEqual(t, f.history.summarised, summaryBytes)
+}
+
+// grant gives shards of poller to a worker.
+func (f *follower) grant(now int64, d protocol.Decision, to sharding.Member, shards ...sharding.ShardID) {
+	homes := &protocol.AssignHomes{Type: "poller", Decision: d}
+	for _, shard := range shards {
+		epoch := f.State().Type("poller").Epoch(uint32(shard))
+		homes.Homes = append(homes.Homes, protocol.Home{Shard: shard, Epoch: epoch, Owner: to})
+	}
+	f.apply(protocol.Entry{Now: now, Kind: protocol.KindAssignHomes, AssignHomes: homes})
+}
+
+// summariesAt ends the open summaries, and returns those of one kind.
+func (f *follower) summariesAt(now int64, kind Kind) []*Event {
+	f.updateWorkers(now, protocol.WorkerChanges{})
+	return slices.DeleteFunc(f.history.After(f.read).Events, func(e *Event) bool { return e.Kind != kind })
+}
+
+func withThreeWorkers(t *testing.T) *follower {
+	f := withWorkerType(t)
+	joined := []protocol.JoinedWorker{{Member: worker(0)}, {Member: worker(1)}, {Member: worker(2)}}
+	f.updateWorkers(0, protocol.WorkerChanges{Joined: joined})
+	return f
+}
+
+var reallocation = protocol.Decision{Cause: protocol.CauseMembership}
+
+func TestASummarySaysWhenAndWhereTheShardsOfALostWorkerWent(t *testing.T) {
+	f := withThreeWorkers(t)
+	f.grant(0, protocol.Decision{Cause: protocol.CauseEager}, worker(0), 0, 1, 2)
+	f.updateWorkers(60_000, protocol.WorkerChanges{})
+	f.news()
+	f.updateWorkers(61_000, protocol.WorkerChanges{Expired: []sharding.Member{worker(0)}})
+	f.grant(62_000, reallocation, worker(1), 0, 1)
+	f.grant(63_000, reallocation, worker(2), 2)
+
+	told := f.summariesAt(70_000, ShardsHomed)
+	require.Len(t, told, 1, "it comes as soon as the loss")
+	assert.Equal(t, []Flow{{"w0", "w1", 2}, {"w0", "w2", 1}}, told[0].Flows)
+	assert.Equal(t, "3 shards of poller were reallocated from w0 to w1 and w2.", told[0].Text)
+	assert.EqualValues(t, 62_000, told[0].Time.UnixMilli())
+	assert.EqualValues(t, 61_000, f.summariesAt(70_000, WorkersLost)[0].Time.UnixMilli())
+}
+
+func TestASummarySaysThatATargetGotTheShardOfALostWorker(t *testing.T) {
+	f := withThreeWorkers(t)
+	target := protocol.JoinedWorker{Member: worker(3), Info: protocol.NodeInfo{Prepares: true}}
+	f.updateWorkers(0, protocol.WorkerChanges{Joined: []protocol.JoinedWorker{target}})
+	f.grant(0, protocol.Decision{Cause: protocol.CauseEager}, worker(0), 0)
+	move := protocol.Move{From: worker(0), Epoch: f.State().Type("poller").Epoch(0), Target: worker(3)}
+	f.apply(protocol.Entry{Kind: protocol.KindPlanMoves, PlanMoves: &protocol.PlanMoves{
+		Type: "poller", Decision: protocol.Decision{Cause: protocol.CauseOperator}, Moves: []protocol.Move{move},
+	}})
+	f.updateWorkers(1000, protocol.WorkerChanges{Expired: []sharding.Member{worker(0)}})
+	told := f.summariesAt(10_000, ShardsHomed)
+	require.Len(t, told, 1)
+	assert.Equal(t, []Flow{{"w0", "w3", 1}}, told[0].Flows)
+}
+
+func TestASummaryCountsEachShardAndWorkerOnce(t *testing.T) {
+	f := withThreeWorkers(t)
+	for k := range 4 {
+		f.grant(0, reallocation, worker(k%2), 3)
+		failed := protocol.ShardEpoch{Shard: 3, Epoch: f.State().Type("poller").Epoch(3)}
+		again := sharding.Member{Node: "w9", Incarnation: worker(10 + k).Incarnation}
+		f.updateWorkers(0, protocol.WorkerChanges{
+			Failed: []protocol.ShardEpoch{failed}, Joined: []protocol.JoinedWorker{{Member: again}},
+			Expired: []sharding.Member{again},
+		})
+	}
+	for _, kind := range []Kind{ShardsFailed, ShardsHomed, WorkersLost} {
+		told := f.summariesAt(60_000, kind)
+		require.Len(t, told, 1, kind)
+		assert.Equal(t, 1, told[0].Count, kind)
+		assert.Contains(t, told[0].Why, "4 times", kind)
+	}
+}
+
+func TestEachStrategyHasItsOwnSummary(t *testing.T) {
+	f := withThreeWorkers(t)
+	for k, source := range []string{"first.wasm", "second.wasm"} {
+		spec := protocol.StrategySpec{Digest: [32]byte{byte(k + 1)}, Source: source, MaxFailures: 1}
+		f.apply(protocol.Entry{Kind: protocol.KindSetStrategy, SetStrategy: &protocol.SetStrategy{
+			Type: "poller", Spec: spec, Cause: protocol.CauseSwap, Expect: uint64(k),
+		}})
+		d := protocol.Decision{Digest: spec.Digest, Seq: uint64(k + 1), Cause: protocol.CauseEager, Verdict: "ok"}
+		f.grant(0, d, worker(k), sharding.ShardID(k))
+	}
+	var strategies []string
+	for _, e := range f.summariesAt(60_000, ShardsHomed) {
+		strategies = append(strategies, e.Decision.Strategy)
+	}
+	assert.Equal(t, []string{"first.wasm", "second.wasm"}, strategies)
 }
