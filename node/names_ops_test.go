@@ -140,6 +140,9 @@ func testOperatingNames(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return list(spec.NamesQuery{Prefix: "broken"}).Shards[0].Failure == "no camera"
 	}, patience, poll)
+	found := list(spec.NamesQuery{Search: "ROKE"}).Shards
+	require.Len(t, found, 1)
+	assert.Equal(t, "broken", found[0].Name)
 	edit(spec.EditRequest{Delete: []string{"broken"}})
 
 	bubble.Sleep(2 * time.Minute)

@@ -58,5 +58,8 @@ func TestEventsNameAShardThatKillsItsWorkers(t *testing.T) {
 		bubble.Sleep(80 * time.Second)
 		a.awaitEvent(t, events.ShardsFailed, "1 shard of poller failed: 7. A shard is in quarantine")
 		a.awaitPollers(t, numShards-1)
+		deadly := a.awaitTrouble(t, "deadly")
+		assert.EqualValues(t, 7, deadly.Shard)
+		assert.Contains(t, deadly.Failure, "have died")
 	})
 }

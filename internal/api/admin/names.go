@@ -212,6 +212,11 @@ func (a *nameAPI) serveNames(ctx context.Context, _ transport.Peer, q spec.Names
 	}
 	v := spec.NamesView{Type: q.Type, WithData: q.Data}
 	items, err := a.candidates(q, &v)
+	if search := strings.ToLower(q.Search); search != "" {
+		items = slices.DeleteFunc(slices.Clone(items), func(it *metadata.Item) bool {
+			return !strings.Contains(strings.ToLower(it.Name), search)
+		})
+	}
 	size := 0
 	for err == nil && len(items) > 0 && v.Next == "" {
 		some := items[:min(len(items), namesPerView)]

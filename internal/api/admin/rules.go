@@ -126,6 +126,13 @@ func rulesView(s *metadata.State) spec.RulesView {
 			len(r.Prefer)+len(r.RequireDrift)+len(r.PreferDrift)+len(r.ColocateDrift) > 0 {
 			v.Types = append(v.Types, r)
 		}
+		if pinned := s.Type(t).Pinned(); len(pinned) > 0 && !s.Type(t).Named() {
+			pins := spec.PinsView{Type: t, Count: len(pinned)}
+			for _, i := range pinned[:min(len(pinned), spec.MostPins)] {
+				pins.Shards = append(pins.Shards, sharding.ShardID(i))
+			}
+			v.Pins = append(v.Pins, pins)
+		}
 	}
 	return v
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -15,6 +16,8 @@ import (
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/fleet"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
@@ -23,7 +26,8 @@ import (
 // callWorkers is for one type, whose workers fit into a reply even with the longest tags and reasons.
 const callWorkers = "workers.list/1" // spec.WorkersQuery → spec.WorkerTypeView; to the leader
 
-// mostNotable is how many troubled workers of a type the load view lists, and how many busy ones.
+// mostNotable is how many troubled workers of a type the load view lists, and how many busy ones. It also bounds
+// the shards that are listed for each trouble.
 const mostNotable = 3
 
 // workerAPI lists the workers. Only the leader knows more of them than their names and addresses.
@@ -131,10 +135,14 @@ func DescribeWorkers(raft *control.Server, name sharding.TypeName) (v spec.Worke
 				v.Unowned++
 			}
 		}
+		v.Losses, v.Troubles = lossesView(raft.Machine.WorkerLosses(t)), troubleViews(raft.Machine, t)
 		for _, w := range all {
+			if w.Drained || w.Forbidden && !w.Leaving {
+				v.Excluded++
+			}
 			v.Workers = append(v.Workers, spec.WorkerView{
 				Name: w.Member.Node, Incarnation: w.Member.Incarnation, State: string(w.State), Unhealthy: w.Unhealthy,
-				Overdue: w.Overdue, Forbidden: w.Forbidden, Warning: w.Warning,
+				Overdue: w.Overdue, Forbidden: w.Forbidden, Drained: w.Drained, Warning: w.Warning,
 				Address: w.Info.HTTP, Zone: w.Info.Zone, Tags: w.Info.Tags, Capacity: cmp.Or(w.Info.Capacity, 100),
 				Shards: w.Shards, Starting: w.Starting, Stopping: w.Stopping, Preparing: w.Preparing,
 				Metrics: w.Metrics, LastCallMS: w.LastCallMS, LeaseMS: w.LeaseMS,
@@ -151,6 +159,45 @@ func DescribeWorkers(raft *control.Server, name sharding.TypeName) (v spec.Worke
 		}
 	}
 	return v, err
+}
+
+func lossesView(l *metadata.WorkerLosses) *spec.WorkerLossesView {
+	if l == nil {
+		return nil
+	}
+	text := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+	v := &spec.WorkerLossesView{Count: int(l.Count), Since: text(l.Since), Missing: int(l.Missing)}
+	for _, w := range slices.Backward(l.Latest) {
+		v.Latest = append(v.Latest, spec.LostWorkerView{
+			Name: w.Name, Time: text(w.At), Zone: w.Zone, Shards: int(w.Shards),
+		})
+	}
+	return v
+}
+
+func troubleViews(m *coordinator.Machine, t *metadata.Type) []spec.TroubleView {
+	troubles := []fleet.Trouble{fleet.Deadly, fleet.Failing, fleet.Unowned, fleet.Slow}
+	views := make([]spec.TroubleView, len(troubles))
+	for i := range t.NumShards() {
+		shard := sharding.ShardID(i)
+		k := slices.Index(troubles, m.ShardTrouble(t.Name(), shard))
+		if k < 0 {
+			continue
+		}
+		v := &views[k]
+		v.Trouble, v.Count = string(troubles[k]), v.Count+1
+		if len(v.Shards) == mostNotable {
+			continue
+		}
+		r := t.Record(i)
+		row := spec.TroubledShardView{
+			Shard: shard, Name: r.Name, Node: r.Owner.Node, Blocked: m.Obstacles(t.Name(), shard).Blocked,
+			Delay: m.ShardDelay(t.Name(), shard),
+		}
+		row.FailedOn, row.Failure = m.ShardFailure(t.Name(), shard)
+		v.Shards = append(v.Shards, row)
+	}
+	return slices.DeleteFunc(views, func(v spec.TroubleView) bool { return v.Count == 0 })
 }
 
 // notableWorkers returns spec.LoadView.Workers. The busiest have the most of the type's first metric, or of its shards.

@@ -19,6 +19,7 @@ var Names = declare[NamesQuery, NamesView](Route{
 	Query: []Param{
 		{Name: "name", Doc: "list only this name"},
 		{Name: "prefix", Doc: "list only the names that begin with this"},
+		{Name: "search", Doc: "list only the names that contain this, in any case"},
 		{Name: "state", Doc: "list only the names in this state", OneOf: NameStates},
 		{Name: "owner", Doc: "list only the shards of the workers with this name"},
 		{Name: "after", Doc: "the field next of the previous page"},
@@ -130,6 +131,7 @@ type NamesQuery struct {
 	Type   sharding.TypeName `path:"type,known"`
 	Name   *string           `query:"name"`
 	Prefix string            `query:"prefix"`
+	Search string            `query:"search"`
 	State  string            `query:"state"`
 	Owner  sharding.NodeID   `query:"owner"`
 	After  string            `query:"after"`
@@ -142,8 +144,8 @@ func (q *NamesQuery) Check(Types) error {
 	if q.Name != nil {
 		return checkNames(*q.Name)
 	}
-	if !utf8.ValidString(q.Prefix + " " + q.After + " " + string(q.Owner)) {
-		return badRequest("parameters prefix, owner and after must be UTF-8", "")
+	if !utf8.ValidString(q.Prefix + " " + q.Search + " " + q.After + " " + string(q.Owner)) {
+		return badRequest("parameters prefix, search, owner and after must be UTF-8", "")
 	}
 	return nil
 }

@@ -55,7 +55,18 @@ func IsRule(name string) bool {
 
 // RulesView is GET /cluster/rules.
 type RulesView struct {
-	Types []TypeRulesView `json:"types"` // that have a key separator, or a rule in the cluster or a file, by name
+	Types []TypeRulesView `json:"types"`          // that have a key separator, or a rule in the cluster or a file, by name
+	Pins  []PinsView      `json:"pins,omitempty"` // of the types that have some, except named ones
+}
+
+// MostPins bounds PinsView.Shards.
+const MostPins = 1000
+
+// PinsView counts the pinned shards of a type, and lists the first ones.
+type PinsView struct {
+	Type   sharding.TypeName  `json:"type"`
+	Count  int                `json:"count"`
+	Shards []sharding.ShardID `json:"shards"`
 }
 
 // TypeRulesView has the placement rules of a type.

@@ -235,6 +235,9 @@ type ExplainView struct {
 	// FailedOn is the worker on which the shard has failed last under this leader, and Failure the reason.
 	FailedOn sharding.NodeID `json:"failedOn,omitempty"`
 	Failure  string          `json:"failure,omitempty"`
+	// Trouble is as in TroubleView. Delay names the worker that has been busy with the shard for over a lease.
+	Trouble string `json:"trouble,omitempty" oneOf:"deadly,failing,unowned,slow"`
+	Delay   string `json:"delay,omitempty"`
 }
 
 // MarshalJSON leaves out the number of a named shard.

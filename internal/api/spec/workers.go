@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/sharding"
 )
@@ -39,6 +40,51 @@ type WorkerTypeView struct {
 	Unhealthy int            `json:"unhealthy"`
 	Overdue   int            `json:"overdue"`
 	Workers   []WorkerView   `json:"workers"`
+	// Excluded counts the workers that stay, but get no shards: they are drained or forbidden.
+	Excluded int `json:"excluded,omitempty"`
+	// Losses is absent if no lease has expired in the last hour.
+	Losses   *WorkerLossesView `json:"losses,omitempty"`
+	Troubles []TroubleView     `json:"troubles,omitempty"` // the most specific first
+}
+
+// WorkerLossesView counts the expired leases since the last hour without one.
+type WorkerLossesView struct {
+	Count   int              `json:"count"`
+	Since   string           `json:"since"`   // RFC 3339, UTC
+	Missing int              `json:"missing"` // those of the workers that no other has replaced
+	Latest  []LostWorkerView `json:"latest"`  // at most 10, newest first
+}
+
+// LostWorkerView is a worker as it was when its lease expired.
+type LostWorkerView struct {
+	Name   sharding.NodeID `json:"name"`
+	Time   string          `json:"time"` // RFC 3339, UTC
+	Zone   string          `json:"zone"`
+	Shards int             `json:"shards"`
+}
+
+// TroubleView counts the shards with one trouble, and lists the first three.
+type TroubleView struct {
+	Trouble string              `json:"trouble" oneOf:"deadly,failing,unowned,slow"`
+	Count   int                 `json:"count"`
+	Shards  []TroubledShardView `json:"shards"`
+}
+
+// TroubledShardView has some fields of ExplainView.
+type TroubledShardView struct {
+	Shard    sharding.ShardID `json:"shard" unless:"name"`
+	Name     string           `json:"name,omitempty"`
+	Node     sharding.NodeID  `json:"node"`
+	Blocked  string           `json:"blocked,omitempty"`
+	Delay    string           `json:"delay,omitempty"`
+	FailedOn sharding.NodeID  `json:"failedOn,omitempty"`
+	Failure  string           `json:"failure,omitempty"`
+}
+
+// MarshalJSON leaves out the number of a named shard.
+func (v TroubledShardView) MarshalJSON() ([]byte, error) {
+	type fields TroubledShardView
+	return events.MarshalShard(fields(v), v.Shard, v.Name)
 }
 
 // WorkerStates are the values of WorkerView.State.
@@ -55,6 +101,7 @@ type WorkerView struct {
 	Unhealthy   string               `json:"unhealthy,omitempty"` // the reason
 	Overdue     bool                 `json:"overdue"`             // it has missed a renewal
 	Forbidden   bool                 `json:"forbidden"`           // by the rule require
+	Drained     bool                 `json:"drained,omitempty"`   // by an operator, who can undo that
 	Warning     string               `json:"warning,omitempty"`   // what is wrong with its metrics
 
 	Address  string            `json:"address"`

@@ -306,6 +306,9 @@ func (m *Machine) drainType(q DrainType) (*protocol.Entry, Result) {
 	}
 	// Only the leader knows the reports, so this is not checked again at apply.
 	t := m.state.Type(q.Type)
+	if r := checkUndrain(t, n); t.HasWorkers() && !q.On && r.Code != "" {
+		return nil, r
+	}
 	hasRoom := func(who sharding.Member) bool { return who.Node != q.Node && t.Eligible(who) && !m.refuses(who) }
 	if q.On && t.HasReplicas() && len(m.refusing) > 0 && !slices.ContainsFunc(m.living(), hasRoom) {
 		return nil, refuse(CodeConflict, "every other node that hosts %s has a full or faulty disk: add a node first, "+

@@ -14,6 +14,8 @@ type Status struct {
 	// Overdue says that it has missed a renewal, and Established that it has renewed for a whole lease.
 	Overdue, Established bool
 	Forbidden            bool   // by the rule require
+	Drained              bool   // by an operator, who can undo that
+	Leaving              bool   // its process is ending, or has been replaced
 	Unhealthy            string // the reason, or ""
 	Warning              string // what is wrong with its load, or that it is the spare, or ""
 	LastCallMS           int64  // how long ago
@@ -37,6 +39,8 @@ func (f *Fleet) Workers(now sharding.Instant) []Status {
 			Established: s.established(), Forbidden: t.Node(n).Forbidden, Warning: s.warning,
 			LastCallMS: now.Sub(s.calledAt).Milliseconds(), LeaseMS: s.lease.Milliseconds(),
 		}
+		w.Leaving = s.leaving || s.replaced || reg.Ends
+		w.Drained = w.State == workerapi.Draining && !w.Leaving && !t.Node(n).DrainsByRule
 		if len(reg.Conditions) > 0 {
 			w.Unhealthy = reg.Conditions[0].Message
 		}

@@ -99,7 +99,11 @@ func (t *Type) changeWorkers(c *protocol.WorkerChanges) {
 		}
 	}
 	remove(c.Gone, protocol.CauseStopped)
+	losses := t.lossesWith(c.Expired)
 	remove(c.Expired, protocol.CauseLapsed)
+	if len(c.Joined)+len(c.Expired) > 0 {
+		t.recordLosses(losses)
+	}
 }
 
 func (t *Type) changeWorkerShards(c *protocol.WorkerChanges) {

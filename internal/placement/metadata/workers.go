@@ -28,6 +28,8 @@ type workerState struct {
 	Goal      uint32         `cbor:"2,keyasint,omitempty"` // the number of shards to come; 0: it does not change
 	// Counts are the earlier numbers of shards, newest last. The files of nodes may still have one.
 	Counts []uint32 `cbor:"3,keyasint,omitempty"`
+	// Losses is nil until a lease has expired.
+	Losses *WorkerLosses `cbor:"4,keyasint,omitempty" since:"14"`
 }
 
 const maxCounts = 256
