@@ -260,6 +260,10 @@ func (n *Narrator) countDecision(ts metadata.TypeShard, former sharding.NodeID) 
 		s.Decision = n.decision(ts.Type, x.Decision, nil)
 		s.Decision.Source = source
 		s.Why = whyShardsDo(&s.Event, x.Decision.Cause)
+		if kind == ShardsHomed && x.Decision.Cause == protocol.CauseMembership { // its worker may still be there
+			const why = "The previous owner is gone, or has stopped the shard. "
+			s.Why = strings.TrimSpace(why + whyShardsDo(&s.Event, ""))
+		}
 	}
 	s.countShard(n.workerType(ts.Type), step)
 }
@@ -317,6 +321,8 @@ func (s *summary) predicate() string {
 	case nodes("", from) == "":
 	case s.Kind == ShardsMoving:
 		return words.what + way
+	case slices.Equal(from, to):
+		return "started again" + nodes(" on ", to)
 	case s.Count == 1:
 		return "was reallocated" + way
 	default:

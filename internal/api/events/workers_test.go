@@ -167,3 +167,15 @@ func TestEachStrategyHasItsOwnSummary(t *testing.T) {
 	}
 	assert.Equal(t, []string{"first.wasm", "second.wasm"}, strategies)
 }
+
+func TestASummarySaysThatShardsStartedAgainInPlace(t *testing.T) {
+	f := withThreeWorkers(t)
+	f.grant(0, protocol.Decision{Cause: protocol.CauseEager}, worker(0), 0)
+	failed := protocol.ShardEpoch{Epoch: f.State().Type("poller").Epoch(0)}
+	f.updateWorkers(0, protocol.WorkerChanges{Failed: []protocol.ShardEpoch{failed}})
+	f.grant(0, reallocation, worker(0), 0)
+	told := f.summariesAt(10_000, ShardsHomed)
+	require.Len(t, told, 1)
+	assert.Equal(t, "1 shard of poller started again on w0.", told[0].Text)
+	assert.NotContains(t, told[0].Why, "no longer available")
+}
