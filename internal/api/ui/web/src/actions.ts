@@ -80,10 +80,12 @@ export function drainType(node: ClusterNode, type: ShardedType): Action {
   return { verb: "Drain type", title: `Drain type ${type.name} from node ${node.name}`, effects, path };
 }
 
-export function drainWorker(type: string, { name, state, shards }: Worker): Action {
+export function drainWorker(type: string, { name, drained, forbidden, shards }: Worker): Action {
   const path = url`cluster/drain?node=${name}&type=${type}`;
-  if (state === "draining") {
-    const effects = ["It can receive shards again, unless its process is leaving."];
+  if (drained) {
+    const effects = [
+      forbidden ? "It still gets no shards while the rule require forbids it." : "It can receive shards again.",
+    ];
     return { verb: "Stop draining", title: `Stop draining worker ${name}`, effects, path: `${path}&on=false` };
   }
   const effects = [`It hands off its ${count(shards, "shard")}, and receives no new ones until its process ends.`];

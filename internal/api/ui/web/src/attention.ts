@@ -8,7 +8,7 @@ import { count, figure, firstLines, list, sentence, sum } from "./words";
 const LONGEST_WAIT = 5; // in seconds, as for the alert DroverOverloaded
 const MOST_LINES = 3;
 
-const nodeList = (rows: { node: string }[]): string => list(rows.map(({ node }) => `node ${node}`));
+const nodeList = (rows: { node: string }[], noun = "node"): string => list(rows.map(({ node }) => `${noun} ${node}`));
 
 export function overload({ backlogs }: Cluster): Notice[] {
   const rows = backlogs.data?.types.filter((row) => row.refusalRate > 0 || row.waitSeconds > LONGEST_WAIT) ?? [];
@@ -54,12 +54,13 @@ export function brokenRules({ rules }: Cluster): Notice[] {
   for (const status of rules.data?.types ?? []) {
     const { type, require, hosts, violations, belowCount, colocate_with, colocateInactive, apart } = status;
     const links = [panelLink(to.placement(type), "Placement rules")];
+    const owner = status.workers ? "worker" : "node";
     if (require && !hosts.length) {
       notices.push({
         tone: "bad",
-        title: `No node matches the placement rule of ${type}.`,
+        title: `No ${owner} matches the placement rule of ${type}.`,
         lines: [`It requires “${require}”, so its shards cannot be allocated or moved.`],
-        next: "Start a node that matches, or change the rule with “drover cluster set”.",
+        next: `Start a ${owner} that matches, or change the rule with “drover cluster set”.`,
         links,
       });
     }
@@ -67,12 +68,12 @@ export function brokenRules({ rules }: Cluster): Notice[] {
       const replicas = sum(violations.map((v) => v.shards + v.standbys));
       const held = replicas ? count(replicas, "replica") : count(sum(violations.map((v) => v.pins)), "pin");
       const drain = violations.every((v) => v.draining)
-        ? "Wait for them to move. If they stay, too few nodes match: add one, or change the rule."
-        : "Correct the node's tags, or drain the type on the node's page.";
+        ? `Wait for them to move. If they stay, too few ${owner}s match: add one, or change the rule.`
+        : `Correct the ${owner}'s tags, or drain the type on the ${owner}'s page.`;
       notices.push({
         tone: "warn",
         title: `A placement rule of ${type} is broken.`,
-        lines: [`It requires “${require}”, but has ${held} on ${nodeList(violations)}.`],
+        lines: [`It requires “${require}”, but has ${held} on ${nodeList(violations, owner)}.`],
         next: replicas ? drain : "Unpin those shards.",
         links,
       });

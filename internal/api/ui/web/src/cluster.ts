@@ -6,7 +6,7 @@ import type { Action } from "./actions";
 import { url } from "./api";
 import { isDurable } from "./entities/names";
 import { useStuck } from "./entities/poll";
-import { type Answer, useEvents, usePoll } from "./live";
+import { type Answer, current, useEvents, usePoll } from "./live";
 import { EACH_RESOURCE } from "./load";
 import { useObserved } from "./observed";
 import type { Route } from "./route";
@@ -101,9 +101,6 @@ function useLoad(wanted: boolean, type?: string, by?: Resource): Answer<ClusterL
   return { data: last.current, problem };
 }
 
-/** current drops the last good answer after a failure. */
-const current = <T>(answer: Answer<T>): Answer<T> => (answer.problem ? { problem: answer.problem } : answer);
-
 /** SHOWN_ON names the pages that poll each view. A page polls what only it shows by itself. */
 const SHOWN_ON = {
   events: ["overview", "placement", "shard", "node", "operations"],
@@ -149,11 +146,13 @@ export function useCluster(overview: Overview, route: Route) {
   const letters = current(usePoll<DeadLetters>(when(shows("letters"), "cluster/dead-letters/all"), 3000));
   const services = usePoll<{ services: Service[] }>(when(shows("services"), "cluster/services"), 2000);
   const ofType = url`?type=${type?.name ?? ""}`;
-  const map = usePoll<ShardMap>(when(shows("map") && type, `cluster/map${ofType}`), 400).data;
+  const { data: map, problem: mapProblem } = usePoll<ShardMap>(
+    when(shows("map") && type, `cluster/map${ofType}`),
+    400,
+  );
   const rows = usePoll<ShardRows>(when(shows("standbys") && stored, `cluster/shards${ofType}`), 2000);
-  const workerType = usePoll<Workers>(
-    when(shows("workers") && led && type?.workers, `cluster/workers${ofType}`),
-    2000,
+  const workerType = current(
+    usePoll<Workers>(when(shows("workers") && led && type?.workers, `cluster/workers${ofType}`), 2000),
   );
   const listsStuck = overview.admin && overview.types.some(isDurable);
   const stuck = useStuck(shows("stuck") && listsStuck);
@@ -170,6 +169,7 @@ export function useCluster(overview: Overview, route: Route) {
   );
   const currentServices = current(services).data?.services ?? NONE;
   const observed = useObserved(currentServices, rows.data, replicas.data);
+  const pins = rules.data?.pins?.find((row) => row.type === type?.name);
   const eventId = route.query.get("event");
   const workers = useMemo(() => byUrgency(workerType.data?.types[0]?.workers ?? []), [workerType.data]);
   const hueOf = useHues([...nodes.map((node) => node.name), ...(map?.nodes ?? NONE)]);
@@ -191,8 +191,11 @@ export function useCluster(overview: Overview, route: Route) {
     colouring,
     levels: levels ?? undefined,
     map,
+    mapProblem,
+    pins,
     standbys,
     migrations: current(copies).data?.migrations ?? NONE,
+    migrationsProblem: copies.problem,
     replication: replicas.data,
     replicationProblem: replicas.problem,
     health,

@@ -8,6 +8,7 @@ import { downHosts } from "./services/code";
 import type { Notice } from "./story";
 import type { NodeReadiness } from "./views";
 import { byName, count, firstLines, list, sentence } from "./words";
+import { unreported } from "./workers/notices";
 
 const MOST_LINKS = 5;
 
@@ -98,12 +99,15 @@ export function doubt(c: Cluster, hasNews: boolean): Notice[] {
     "placement rules": c.rules,
     backups: c.backups,
     ...(c.overview.types.some((type) => type.workers) && { workers: { data: c.load, problem: c.loadProblem } }),
+    ...(c.history.problem && { events: c.history }),
     ...(c.listsStuck && { "stuck work": c.stuck }),
   });
   const failed = checks.flatMap(([name, { problem }]) => (problem ? [{ name, why: sentence(problem.message) }] : []));
   const lines = [...new Set(failed.map(({ why }) => why))].map(
     (why) => `Cannot check ${list(failed.filter((check) => check.why === why).map((check) => check.name))}. ${why}`,
   );
+  const unknown = c.load ? unreported(c) : [];
+  if (unknown.length) lines.push(`Cannot check the workers of ${list(unknown)}. The leader does not report them yet.`);
   const silent = new Set([
     ...[c.health.data, c.replication, c.backlogs.data, c.letters.data].flatMap((view) => view?.silent ?? []),
     ...(c.stuck.data?.silentNodes.map(({ node }) => node) ?? []),

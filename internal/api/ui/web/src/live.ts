@@ -50,6 +50,9 @@ export interface Answer<T> {
   problem?: Problem;
 }
 
+/** current drops the last good answer after a failure. */
+export const current = <T>(answer: Answer<T>): Answer<T> => (answer.problem ? { problem: answer.problem } : answer);
+
 interface PollOptions<T> {
   patience?: number;
   /** Replaces JSON.parse. It must be the same function in every render. */

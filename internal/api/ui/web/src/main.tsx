@@ -112,7 +112,8 @@ function Dashboard({ overview, offline }: { overview: Overview; offline: boolean
 
 function App() {
   const { data, problem } = usePoll<Overview>("cluster", 1000, { patience: 5000 });
-  if (problem?.status === 401) return <SignIn />;
+  if (problem?.status === 401) return <SignIn refusal="The node rejected this token." />;
+  if (problem?.status === 403 && token.get()) return <SignIn refusal="This token does not allow the dashboard." />;
   if (data) return <Dashboard overview={data} offline={!!problem} />;
   return (
     <main class="gate">

@@ -1,10 +1,11 @@
 // The small parts that several panels use.
 
 import { type ComponentChildren, Fragment } from "preact";
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import type { Action } from "./actions";
 import type { Problem } from "./api";
 import { type ClusterNode, isUnhealthy, usePage } from "./cluster";
+import { escapeBidi } from "./entities/verbatim";
 import { slugOf, to } from "./route";
 import type { Flow, Member, ShardKey, Step } from "./views";
 import { figure, sentence } from "./words";
@@ -82,6 +83,15 @@ export function Trouble({ problem }: { problem?: Problem }) {
       {sentence(problem.message)} {sentence(problem.hint)}
     </p>
   ) : null;
+}
+
+/** Unavailable stands in for a panel whose request has failed. Its absence would say that there is nothing to show. */
+export function Unavailable({ title, problem }: { title: string; problem: Problem }) {
+  return (
+    <Panel title={title}>
+      <Trouble problem={problem} />
+    </Panel>
+  );
 }
 
 const HOST_AND_PORT = /^([\w.-]+|\[[0-9a-f:.]+\]):\d+$/i; // a node may say anything of itself
@@ -174,10 +184,18 @@ export function Bar({ share, alarm }: { share: number; alarm?: boolean }) {
 
 /** Table scrolls after a few rows or, if it is long, after most of a screen. */
 export function Table({ label, heads, long, children }: Parent & { label: string; heads: string[]; long?: boolean }) {
+  // A phone shows each cell with its heading, and no columns.
+  const table = useRef<HTMLTableElement>(null);
+  useLayoutEffect(() => {
+    for (const cell of table.current?.querySelectorAll("td") ?? []) {
+      const head = escapeBidi(heads[cell.cellIndex] ?? "");
+      if (cell.dataset.head !== head) cell.dataset.head = head;
+    }
+  });
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard has to scroll it
     <section class={long ? "scroll long-table" : "scroll"} tabIndex={0} aria-label={label}>
-      <table>
+      <table ref={table}>
         <thead>
           <tr>
             {heads.map((head) => (

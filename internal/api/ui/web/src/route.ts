@@ -53,6 +53,12 @@ export function withQuery({ path, query }: Route, name: string, value?: string):
   return next.size ? `#${path}?${next}` : `#${path}`;
 }
 
+/** setQuery sets a parameter without an entry in the browser's history, so that Back returns to its last value. */
+export function setQuery(route: Route, name: string, value: string) {
+  history.replaceState(null, "", withQuery(route, name, value));
+  dispatchEvent(new Event("hashchange"));
+}
+
 export function go(href: string) {
   location.hash = href;
 }

@@ -8,7 +8,7 @@ import { type Link, nodeLink, panelLink, to } from "./route";
 import { serviceTroubles } from "./services/notices";
 import type { ClusterEvent, Flow, Replication } from "./views";
 import { byName, clock, count, figure, firstLines, largestFirst, list, sentence, shortDigests, sum } from "./words";
-import { workerTroubles } from "./workers/state";
+import { lossLine, workerTroubles } from "./workers/notices";
 
 const NEWS_FOR = 10 * 60_000;
 
@@ -46,7 +46,7 @@ export function heirs(events: ClusterEvent[], node: ClusterNode, type?: string) 
   const start = before?.kind === "drain_begun" ? before : health?.kind === "node_unhealthy" ? health : end;
   const its = (flow: Flow) => flow.from === node.name && !!flow.to;
   const since = start ? events.slice(events.indexOf(start)) : [];
-  const concerned = since.filter((e) => (!type || e.type === type) && e.flows?.some(its));
+  const concerned = since.filter((e) => !e.summary && (!type || e.type === type) && e.flows?.some(its));
   const arrivals = concerned.filter((e) => e.kind === "shards_homed" || e.kind === "shards_moved");
   return { decisions: concerned.filter((e) => e.decision), flows: addFlows(arrivals).filter(its) };
 }
@@ -280,9 +280,11 @@ function troubles(c: Cluster): Notice[] {
 
 function calm({ nodes, type, load }: Cluster): Notice {
   const shards = sum(nodes.map((node) => node.shards));
-  const workers = (load?.workers ?? []).map(
-    (t) => `Type ${t.type} has ${count(t.shards, "shard")} on ${count(t.count, "worker")}.`,
-  );
+  const workers = (load?.workers ?? []).map((t) => {
+    const lost = t.losses?.latest[0];
+    const past = lost ? ` ${lossLine(lost)} No worker is missing now.` : "";
+    return `Type ${t.type} has ${count(t.shards, "shard")} on ${count(t.count, "worker")}.${past}`;
+  });
   if (!type)
     return { tone: "good", title: "The cluster has no sharded types.", lines: ["Add a [[type]] to node.toml."] };
   if (shards === 0 && !workers.length) {

@@ -30,6 +30,7 @@ export interface NamedShard {
   state: string;
   require?: string;
   owner?: string;
+  pinned?: string;
   blocked?: string;
   failedOn?: string;
   failure?: string;
@@ -47,6 +48,29 @@ export interface WorkerType {
   unhealthy: number;
   overdue: number;
   workers: Worker[];
+  excluded?: number;
+  losses?: { count: number; since: string; missing: number; latest: LostWorker[] };
+  troubles?: { trouble: Trouble; count: number; shards: TroubledShard[] }[];
+}
+
+export interface LostWorker {
+  name: string;
+  time: string;
+  zone: string;
+  shards: number;
+}
+
+export type Trouble = "deadly" | "failing" | "unowned" | "slow";
+
+export interface TroubledShard {
+  /** It is absent if there is a name. */
+  shard: number;
+  name?: string;
+  node: string;
+  blocked?: string;
+  delay?: string;
+  failedOn?: string;
+  failure?: string;
 }
 
 export interface Worker {
@@ -56,6 +80,7 @@ export interface Worker {
   unhealthy?: string;
   overdue: boolean;
   forbidden: boolean;
+  drained?: boolean;
   warning?: string;
   address: string;
   zone: string;
@@ -186,9 +211,11 @@ export interface Backup {
 
 export interface Rules {
   types: TypeRules[];
+  pins?: { type: string; count: number; shards: number[] }[];
 }
 
 export interface TypeRules {
+  workers?: boolean;
   type: string;
   require: string;
   prefer: string[];
@@ -289,6 +316,7 @@ export interface ClusterEvent {
   warning: boolean;
   text: string;
   why?: string;
+  summary?: boolean;
   node?: string;
   workers?: string[];
   type?: string;
@@ -302,6 +330,8 @@ export interface ClusterEvent {
 
 export interface Explanation extends Decision {
   status?: string;
+  trouble?: Trouble;
+  delay?: string;
   require?: string;
   failedOn?: string;
   failure?: string;
@@ -392,6 +422,7 @@ export interface Service {
   changed: string | null;
   failure?: string;
   rollbackError?: string;
+  previousError?: string;
   unreadable?: number;
   probation: boolean;
   active: Code;

@@ -62,6 +62,20 @@ export class Visitor {
     await this.page.route("**/dead-letters/all", (route) => route.fulfill({ json }));
   }
 
+  /** amends changes the node's replies for one view. */
+  amends<T>(view: string, change: (json: T) => unknown) {
+    return this.page.route(`**/${view}`, async (route) => {
+      const json = await (await route.fetch()).json();
+      change(json);
+      await route.fulfill({ json });
+    });
+  }
+
+  /** breaks makes the requests for one view fail. */
+  breaks(view: string) {
+    return this.page.route(`**/${view}`, (route) => route.fulfill({ status: 503, json: { detail: "it is broken" } }));
+  }
+
   /** opens goes to a page of the navigation bar. */
   async opens(title: string) {
     await this.part("Pages").getByText(title).click();

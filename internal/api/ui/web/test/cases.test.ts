@@ -310,7 +310,9 @@ test("an unhealthy node is marked with its cause, which stays text", async (t) =
 
 test("tokens decide who looks and who acts", async (t) => {
   const [read, admin] = ["read-0123456789abcdef", "admin-0123456789abcdef"] as const;
-  const a = await fleetOf(t, `http.tokens.read=${read}`, `http.tokens.admin=${admin}`).start("a");
+  const client = "client-0123456789abcdef";
+  const tokens = Object.entries({ read, admin, client }).map(([role, token]) => `http.tokens.${role}=${token}`);
+  const a = await fleetOf(t, ...tokens).start("a");
   const signIn = async (token: string) => {
     await page.getByLabel("Token").fill(token);
     await visitor.reloadsBy("Sign in");
@@ -320,6 +322,8 @@ test("tokens decide who looks and who acts", async (t) => {
   await page.getByText("rejected this token").waitFor();
   await visitor.looks("token");
 
+  await signIn(client);
+  await page.getByText("This token does not allow the dashboard.").waitFor();
   await signIn(read);
   await visitor.reads("Timeline", "Node a has joined");
   assert.equal(await page.getByRole("button", { name: /Pause|Drain/ }).count(), 0);

@@ -187,9 +187,17 @@ step("a change of the state version needs consent, and a stale dialog does nothi
   await visitor.button("Close").click();
 
   await visitor.reads(SERVICE, /runs release 1.1<i>.*Its shadow is release 1.3<i>/);
-  for (const [action, risk] of [
-    [title, "rises from 1 to 2"],
-    ["Roll back the service order", "falls from 2 to 1"],
+  const write = async () => {
+    await visitor.reads("Hosts of order", /1.3<i>.*1.3<i>/);
+    await ask("newer", { total: null });
+  };
+  for (const [action, risk, then] of [
+    [title, "rises from 1 to 2", write],
+    [
+      "Roll back the service order",
+      "falls from 2 to 1",
+      () => call("DELETE", "/cluster/entities/order/newer?accept_data_loss=1"),
+    ],
   ] as const) {
     await visitor.button(action).click();
     const question = page.getByRole("dialog", { name: action });
@@ -198,6 +206,7 @@ step("a change of the state version needs consent, and a stale dialog does nothi
     await visitor.photographs("service-consent");
     await question.locator(".primary").click();
     await question.waitFor({ state: "hidden" });
+    await then();
   }
   await visitor.opens("Placement");
   await visitor.reads("Timeline", /now runs .*\/1 .*rolled back.*now runs .*\/3 .*promoted/);

@@ -26,6 +26,7 @@ await visitor.reads("Service order", "up on 1 of 1");
 beforeEach(() => page.goto(`${proxy.url}/ui#/entities`));
 afterEach(() => page.unrouteAll({ behavior: "ignoreErrors" }));
 
+const amend = visitor.amends.bind(visitor);
 const ask = (id: string, message: object) => call(a, "POST", `/entities/order/${id}`, JSON.stringify(message));
 
 async function workOf(id: string): Promise<{ number: number; kind: string }[]> {
@@ -494,14 +495,57 @@ test("a browser whose clock is ahead still shows a recent rollback", async (t) =
   await visitor.reads("Summary", "rolled back automatically");
 });
 
-/** amend changes the node's replies for one view. */
-function amend<T>(view: string, change: (json: T) => unknown) {
-  return page.route(`**/${view}`, async (route) => {
-    const json = await (await route.fetch()).json();
-    change(json);
-    await route.fulfill({ json });
+test("a rollback that the node would refuse is not offered", async () => {
+  await amend<{ services: Service[] }>("cluster/services", ({ services }) => {
+    for (const s of services) Object.assign(s, { previous: s.active, previousError: "node a: its URL is gone" });
   });
-}
+  await visitor.opens("Services");
+  await visitor.reads("Service order", "A rollback is not possible now. Node a: its URL is gone.");
+  assert.ok(await visitor.button("Roll back the service order").isDisabled());
+});
+
+test("dialogs say that a running effect may still complete, and what checks a state", async () => {
+  await ask("running", { place: null });
+  await amend<{ work: object[] }>("cluster/entities/order/running", (entity) => {
+    entity.work = [{ number: 7, kind: "effect", name: "charge", status: "running", tries: 0 }];
+  });
+  await open("running");
+  await visitor.button("Skip effect 7 of order running").click();
+  assert.match(await question.innerText(), /is running now.*may still complete/);
+  await visitor.button("Cancel").click();
+  await visitor.button("Edit").click();
+  await visitor.button("Save").click();
+  assert.match(await question.innerText(), /code reads the state first/);
+  await visitor.button("Cancel").click();
+  await visitor.button("Discard my edit").click();
+});
+
+test("replication says which nodes its figures lack", async () => {
+  await amend<Replication>("cluster/replication", (json) => {
+    json.silent = ["b"];
+    json.types = [{ type: "order", standby: 1, minReplicas: 1, underReplicated: 0, belowMinReplicas: 0, blocked: 0 }];
+  });
+  await visitor.opens("Operations");
+  await visitor.reads("Replication", /did not reply: b.*order11(at least 0){3}/);
+});
+
+test("a panel whose request fails says so", async () => {
+  const panels = [
+    ["Operations", "cluster/replication", "Replication"],
+    ["Operations", "cluster/migrations", "Migrations"],
+    ["Placement", "cluster/rules", "Placement rules"],
+    ["Placement", "cluster/load", "Hottest shards"],
+    ["Placement", "cluster/map?*", "Shards of order"],
+    ["Overview", "cluster/load/outliers", "Slowest entities in the last minute"],
+    ["Entities", "cluster/types/order/indexes", "Find by an index"],
+    ["Overview", "cluster/members", "Connection"],
+  ] as const;
+  for (const [title, view, panel] of panels) {
+    await visitor.breaks(view);
+    await visitor.opens(title);
+    await visitor.reads(panel, "It is broken.");
+  }
+});
 
 test("without a leader, every page says that requests fail and that it shows the last known state", async () => {
   await page.route("**/cluster/services", () => {});

@@ -18,6 +18,8 @@ const SKIPS: Record<Work["kind"], string> = {
   send: "The receiver refuses the Send with the code “skipped”, or returns its reply if it has already applied it.",
 };
 
+const RUNNING = "An attempt is running now. The skip does not undo it, so it may still complete.";
+
 const nameOf = (entity: EntityName, work: Work) => `${work.kind} ${work.number} of ${entity.type} ${shortId(entity)}`;
 
 export function retry(entity: EntityName, work: Work): Action {
@@ -46,7 +48,11 @@ export function skip(entity: EntityName, work: Work): Action {
   return {
     verb: "Skip",
     title: `Skip ${nameOf(entity, work)}`,
-    effects: [SKIPS[work.kind], `This cannot be undone. Skip ${work.name} only if it can never succeed.`],
+    effects: [
+      SKIPS[work.kind],
+      ...(work.kind === "effect" && work.status === "running" ? [RUNNING] : []),
+      `This cannot be undone. Skip ${work.name} only if it can never succeed.`,
+    ],
     path,
     async send() {
       const { status } = await request(path, { method: "POST" });
@@ -110,7 +116,8 @@ export function putState(entity: Entity, draft: Draft, saved: () => void): Actio
       ...(entity.exists && entity.version !== draft.version
         ? [`Your text is saved as version ${draft.version}, but the present state has version ${entity.version}.`]
         : []),
-      "Nothing checks a service's state against its code, so a wrong field can make its commands fail.",
+      "A service's code reads the state first, and refuses one that it cannot read. Unknown fields, wrong types in " +
+        "TypeScript, and any state while the service is down are still saved.",
     ],
     preview: draft.text,
     risk: stale ? "This discards the changes that were made since you began to edit." : undefined,

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { url } from "../api";
 import { TextInput } from "../input";
 import { usePoll } from "../live";
-import { Panel, Trouble } from "../parts";
+import { Panel, Trouble, Unavailable } from "../parts";
 import { count, sentence } from "../words";
 import { entityOf } from "./names";
 import { EntityLink, Pager, usePaging } from "./parts";
@@ -91,10 +91,10 @@ function Search({ type, index, prefix }: { type: string; index: Index; prefix: s
 }
 
 export function FindPanel({ type, prefix }: { type: string; prefix: string }) {
-  const { data } = usePoll<{ indexes: Index[] }>(url`cluster/types/${type}/indexes`, EVERY);
+  const { data, problem } = usePoll<{ indexes: Index[] }>(url`cluster/types/${type}/indexes`, EVERY);
   const [chosen, choose] = useState("");
   const index = data?.indexes.find(({ name }) => name === chosen) ?? data?.indexes[0];
-  if (!index) return null;
+  if (!index) return problem ? <Unavailable title="Find by an index" problem={problem} /> : null;
   const tools = (
     <select aria-label="Index" value={index.name} onChange={(e) => choose(e.currentTarget.value)}>
       {data?.indexes.map(({ name }) => (
@@ -106,6 +106,7 @@ export function FindPanel({ type, prefix }: { type: string; prefix: string }) {
   );
   return (
     <Panel title="Find by an index" tools={tools}>
+      <Trouble problem={problem} />
       {index.error && <p class="remark warn">{sentence(index.error)}</p>}
       {index.built < index.shards && (
         <p class="dim">It is not ready in {count(index.shards - index.built, "shard")}.</p>

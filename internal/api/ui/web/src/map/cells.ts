@@ -82,9 +82,18 @@ export class Cells {
       else this.hollow(shard, index >= pen.own);
       ctx.fillStyle = solid && (level ?? STRONG) >= STRONG ? palette.onNode : palette.ink;
       if (grid.size >= NUMBERED) ctx.fillText(String(shard), grid.size / 2, grid.size / 2 + 0.5, grid.size - 4);
+      if (!pen.standby && scene.pinned.has(shard)) this.pin();
       ctx.restore();
     }
     strip.end(pen.shards.length);
+  }
+
+  /** pin draws a dot into the top right corner. */
+  private pin() {
+    const { size } = this.grid;
+    this.ctx.beginPath();
+    this.ctx.arc(size * 0.8, size * 0.2, Math.max(size * 0.11, 1.5), 0, 2 * Math.PI);
+    this.ctx.fill();
   }
 
   private solid(origin?: string) {

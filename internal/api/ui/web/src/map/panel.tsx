@@ -1,8 +1,8 @@
-import { useMemo, useState } from "preact/hooks";
+import { useMemo } from "preact/hooks";
 import { isUnhealthy, usePage } from "../cluster";
-import { TextInput } from "../input";
+import { matches, TextInput, useQuery } from "../input";
 import { EACH_RESOURCE, isHot } from "../load";
-import { Flows, Health, NodeName, Panel, Rest } from "../parts";
+import { Flows, Health, NodeName, Panel, Rest, Trouble } from "../parts";
 import { go, to } from "../route";
 import { heirs } from "../story";
 import type { ShardMap } from "../views";
@@ -27,6 +27,7 @@ function NodeCard({ name, scene, metrics }: { name: string; scene: Scene; metric
   const own = pen?.own ?? 0;
   const coming = (pen?.shards.length ?? 0) - own;
   const waiting = useMemo(() => pen?.shards.filter((shard) => scene.waiting.has(shard)).length ?? 0, [pen, scene]);
+  const pinned = useMemo(() => [...scene.pinned].filter((shard) => scene.homes[shard] === name).length, [name, scene]);
   const flows = node ? heirs(events, node, type?.name).flows : [];
   const load = node?.load;
   const troubled = node ? isUnhealthy(node) : worker?.unhealthy || worker?.overdue;
@@ -55,6 +56,7 @@ function NodeCard({ name, scene, metrics }: { name: string; scene: Scene; metric
         <b class="large">{figure(own)}</b> {own === 1 ? "shard" : "shards"}
         {waiting > 0 && `, ${waiting === own ? "all" : figure(waiting)} waiting`}
         {coming > 0 && `, ${figure(coming)} incoming`}
+        {pinned > 0 && `, ${figure(pinned)} pinned`}
       </p>
       <MetricBars metrics={metrics} owner={name} />
       {load && overview.types.length > 1 && <p class="caption dim">Load of all types on this node</p>}
@@ -83,11 +85,11 @@ function NodeCard({ name, scene, metrics }: { name: string; scene: Scene; metric
 }
 
 function Zones({ map }: { map: ShardMap }) {
-  const { type, nodes: allNodes, workers, standbys, migrations } = usePage();
+  const { type, nodes: allNodes, workers, standbys, migrations, pins } = usePage();
   const metrics = useMemo(() => metricsOf({ type, nodes: allNodes, workers }), [type, allNodes, workers]);
   const nodes = type?.workers ? [] : allNodes;
-  const [filter, setFilter] = useState("");
-  const scene = useMemo(() => sceneOf(map, standbys, migrations), [map, standbys, migrations]);
+  const [filter, setFilter] = useQuery("owners");
+  const scene = useMemo(() => sceneOf(map, standbys, migrations, pins?.shards), [map, standbys, migrations, pins]);
 
   const zoneOf = new Map([...nodes, ...workers].map((node) => [node.name, node.zone]));
   const troubled = nodes
@@ -95,7 +97,7 @@ function Zones({ map }: { map: ShardMap }) {
     .map((node) => node.name);
   const hot = nodes.filter((node) => isHot(node.load) && map.nodes.includes(node.name)).map((node) => node.name);
   const all = [...new Set([...troubled, ...hot, ...workers.map((worker) => worker.name), ...map.nodes])];
-  const found = all.filter((name) => name.includes(filter) || zoneOf.get(name)?.includes(filter));
+  const found = all.filter((name) => matches(filter, [name, zoneOf.get(name) ?? ""]));
   const zones = new Map<string, string[]>();
   for (const name of found.slice(0, MOST_NODES).sort(byName)) {
     const zone = zoneOf.get(name) ?? "";
@@ -147,7 +149,7 @@ const LEGEND = {
 };
 
 export function MapPanel() {
-  const { overview, type, map, levels, led } = usePage();
+  const { overview, type, map, mapProblem, pins, levels, led } = usePage();
   if (!type) return null;
   const types = overview.types.length > 1 && (
     <select aria-label="Type" value={type.name} onChange={(e) => go(to.placement(e.currentTarget.value))}>
@@ -183,11 +185,18 @@ export function MapPanel() {
   return (
     <Panel title={`Shards of ${type.name}`} tools={tools}>
       <Resharding type={type.name} />
-      {map && <Zones key={map.type} map={map} />}
+      <Trouble problem={mapProblem} />
+      {map && !mapProblem && <Zones key={map.type} map={map} />}
+      {pins && (
+        <p class="dim">
+          {count(pins.count, "shard is", "shards are")} pinned. A dot marks{" "}
+          {pins.count > pins.shards.length ? `the first ${figure(pins.shards.length)}` : "each"}.
+        </p>
+      )}
       <Scale />
       <p class="legend dim">
         {Object.entries(LEGEND)
-          .filter(([look]) => !(type.workers ? ["standby"] : levels ? ["served", "came"] : []).includes(look))
+          .filter(([look]) => !(type.workers ? ["standby", "came"] : levels ? ["served", "came"] : []).includes(look))
           .map(([look, text]) => (
             <span key={look} data-look={look} aria-hidden="true">
               {look === "served" && !led ? "last known owner" : text}

@@ -16,12 +16,18 @@ export interface Scene {
   waiting: Set<number>;
   targets: Map<number, string>;
   progress: Map<number, number>;
+  pinned: Set<number>;
 }
 
 export const penKey = (node: string, standby = false) => `${standby ? "standby" : "home"} ${node}`;
 export const progressOf = (m: Migration) => (m.total ? Math.min(m.bytes / m.total, 1) : 0);
 
-export function sceneOf(map: ShardMap, standbys: Map<number, string[]>, migrations: Migration[]): Scene {
+export function sceneOf(
+  map: ShardMap,
+  standbys: Map<number, string[]>,
+  migrations: Migration[],
+  pinned: number[] = [],
+): Scene {
   const pens = new Map<string, Pen>();
   const penOf = (node: string, standby = false) => {
     const pen = pens.get(penKey(node, standby)) ?? { node, standby, shards: [], own: 0 };
@@ -46,7 +52,7 @@ export function sceneOf(map: ShardMap, standbys: Map<number, string[]>, migratio
   for (const [shard, to] of targets) if (to) penOf(to).shards.push(shard);
   for (const { shard, to } of building) penOf(to, true).shards.push(shard);
   const progress = new Map(copies.filter((m) => m.total > 0).map((m) => [m.shard, progressOf(m)]));
-  return { homes, pens, waiting: new Set(map.waiting), targets, progress };
+  return { homes, pens, waiting: new Set(map.waiting), targets, progress, pinned: new Set(pinned) };
 }
 
 const TURNS = ["gap", "node_joined", "node_lost", "drain_begun", "drain_ended", "strategy_set"];
@@ -58,7 +64,7 @@ export function originsOf(events: ClusterEvent[], type: string): Map<number, str
   const turns = (e: ClusterEvent) => TURNS.includes(e.kind) || (e.type === type && TURNS_OF_TYPE.includes(e.kind));
   for (const e of events.slice(events.findLastIndex(turns) + 1)) {
     if (e.type !== type || (e.kind !== "shards_homed" && e.kind !== "shards_moved")) continue;
-    if (e.count !== e.shards?.length) return new Map(); // to mark some of them would mislead
+    if (e.summary || e.count !== e.shards?.length) return new Map(); // to mark some of them would mislead
     for (const { shard, from, to } of e.shards ?? []) if (from && from !== to) origins.set(shard, from);
   }
   return origins;
@@ -70,5 +76,5 @@ export function describe(scene: Scene, shard: number): string {
   if (scene.waiting.has(shard)) return `Shard ${shard} is waiting for ${home}`;
   if (scene.targets.has(shard))
     return `Shard ${shard} is moving from ${home} to ${scene.targets.get(shard) || "another node"}`;
-  return `Shard ${shard} is on ${home}`;
+  return `Shard ${shard} is on ${home}${scene.pinned.has(shard) ? ", pinned" : ""}`;
 }

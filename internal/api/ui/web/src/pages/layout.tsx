@@ -2,11 +2,13 @@
 
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect } from "preact/hooks";
+import type { Problem } from "../api";
 import { serves, usePage } from "../cluster";
 import { escapeBidi } from "../entities/verbatim";
 import { dashboardOf } from "../parts";
 import { to } from "../route";
 import { WITHOUT_LEADER } from "../story";
+import { sentence } from "../words";
 
 function Offline() {
   const { overview, nodes } = usePage();
@@ -44,6 +46,17 @@ function Leaderless() {
   );
 }
 
+function Stale({ problem }: { problem: Problem }) {
+  return (
+    <section class="panel" aria-label="Connection">
+      <div class="notice bad" role="alert">
+        <h2>The list of nodes is out of date.</h2>
+        <p>{sentence(problem.message)} This page shows their last known state.</p>
+      </div>
+    </section>
+  );
+}
+
 interface LayoutProps {
   title: string;
   /** Follows the heading. */
@@ -54,7 +67,7 @@ interface LayoutProps {
 }
 
 export function Layout({ title, tools, side, children }: LayoutProps) {
-  const { overview, offline, leaderless, route } = usePage();
+  const { overview, offline, leaderless, route, members, membersProblem } = usePage();
   const outdated = offline || (leaderless && route.page !== "overview"); // the overview has its own notice
   useLayoutEffect(() => {
     document.title = escapeBidi(`${title} · ${overview.cluster} · Drover`);
@@ -62,6 +75,7 @@ export function Layout({ title, tools, side, children }: LayoutProps) {
   return (
     <main class="page">
       {outdated && (offline ? <Offline /> : <Leaderless />)}
+      {!outdated && members && membersProblem && <Stale problem={membersProblem} />}
       <header class="row">
         <h1 tabIndex={-1}>{title}</h1>
         {tools}

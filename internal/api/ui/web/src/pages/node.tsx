@@ -3,7 +3,7 @@ import { drain, drainsType, drainType } from "../actions";
 import { url } from "../api";
 import { type ClusterNode, serves, usePage } from "../cluster";
 import { withoutRepeats } from "../health";
-import { usePoll } from "../live";
+import { current, usePoll } from "../live";
 import { EACH_RESOURCE } from "../load";
 import { FairShare } from "../map/load";
 import { BacklogsPanel } from "../panels/backlogs";
@@ -13,7 +13,7 @@ import { Act, dashboardOf, Empty, Facts, Health, Panel, Prose, Rest, ShardLink, 
 import { to } from "../route";
 import type { ClusterEvent, ShardedType, ShardMap, Workers } from "../views";
 import { count, figure, sentence } from "../words";
-import { WorkerDetails } from "../workers/details";
+import { LostDetails, WorkerDetails } from "../workers/details";
 import { tagsOf } from "../workers/list";
 import { NameList } from "../workers/names";
 import { Layout, NotFound } from "./layout";
@@ -114,11 +114,17 @@ export function NodePage({ name }: { name: string }) {
   const page = usePage();
   const node = page.nodes.find((node) => node.name === name);
   const workerTypes = page.overview.types.filter((type) => type.workers);
-  const { data, problem } = usePoll<Workers>(workerTypes.length ? url`cluster/workers?name=${name}` : undefined, 2000);
+  const { data, problem } = current(
+    usePoll<Workers>(workerTypes.length ? url`cluster/workers?name=${name}` : undefined, 2000),
+  );
   const workers = workerTypes.flatMap((type) => {
-    const processes = data?.types.find((t) => t.type === type.name)?.workers ?? [];
-    if (!processes.length) return [];
+    const view = data?.types.find((t) => t.type === type.name);
+    const processes = view?.workers ?? [];
+    const lost = view?.losses?.latest.find((w) => w.name === name);
+    const past = lost ? [<LostDetails key={`${type.name} lost`} type={type.name} lost={lost} />] : [];
+    if (!processes.length) return past;
     return [
+      ...past,
       ...processes.map((w) => <WorkerDetails key={`${type.name} ${w.incarnation}`} type={type.name} worker={w} />),
       type.named ? (
         <NameList key={type.name} type={type.name} owner={name} />
@@ -130,7 +136,9 @@ export function NodePage({ name }: { name: string }) {
     ];
   });
   const concerns = (e: ClusterEvent) =>
-    e.node === name || !!e.workers?.includes(name) || !!e.flows?.some((f) => f.from === name || f.to === name);
+    e.node === name ||
+    !!e.workers?.includes(name) ||
+    !!(e.flows ?? e.shards)?.some((way) => way.from === name || way.to === name);
   if (!node && !workerTypes.length) return <NotFound>The cluster has no node “{name}”.</NotFound>;
   if (!node) {
     return (
@@ -179,6 +187,7 @@ export function NodePage({ name }: { name: string }) {
           (type) => !type.workers && <OwnedShards key={type.name} name={name} node={node} type={type} />,
         )}
       </Panel>
+      <Trouble problem={problem} />
       {workers}
       {serves(node) && <BacklogsPanel node={name} />}
     </Layout>

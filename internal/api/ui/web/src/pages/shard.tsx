@@ -6,12 +6,13 @@ import { isDurable } from "../entities/names";
 import { usePoll } from "../live";
 import { shardText } from "../load";
 import { Grounds } from "../panels/decision";
-import { EventLink } from "../panels/timeline";
+import { EventLink, inOrder } from "../panels/timeline";
 import { Act, Facts, NodeName, NodeNames, Panel, Prose, ShardLink, Trouble } from "../parts";
 import { to } from "../route";
 import type { ClusterEvent, ClusterLoad, Explanation, Resource, ShardedType, ShardKey } from "../views";
 import { clock, sentence } from "../words";
 import { NAME_TONES } from "../workers/names";
+import { causesOf } from "../workers/notices";
 import { Layout } from "./layout";
 
 const MOST_EVENTS = 20;
@@ -22,6 +23,18 @@ const STATES: Record<string, [text: string, tone: string]> = {
   waiting: ["waiting", "warn"],
   unassigned: ["unallocated", ""],
 };
+
+const TROUBLES: Record<string, [text: string, tone: string]> = {
+  deadly: ["kills its workers", "bad"],
+  failing: ["failing", "bad"],
+  unowned: ["waiting", "warn"],
+  slow: ["slow", "warn"],
+};
+
+function tagOf(now: Explanation): [text?: string, tone?: string] {
+  if (now.trouble) return TROUBLES[now.trouble] ?? [];
+  return now.status ? [now.status, NAME_TONES[now.status]] : (STATES[now.state] ?? []);
+}
 
 const CAUSES: Record<string, string> = {
   "": "It has not received a message yet.",
@@ -43,8 +56,15 @@ const CAUSES: Record<string, string> = {
   failover: "The short lease of its last owner was revoked.",
   superseded: "Its last owner restarted.",
   edited: "An operator put or paused its name.",
+  put: "Its name was put or resumed.",
+  failed: "It failed on its last worker.",
   room: "A shard that fewer workers may run needed its place.",
   timeout: "Its handoff timed out.",
+};
+
+const WORKER_CAUSES: Record<string, string> = {
+  "": "No worker has had it yet.",
+  membership: "Its previous owner is gone, or has stopped it.",
 };
 
 interface ShardProps {
@@ -91,13 +111,13 @@ function partOf(e: ClusterEvent, shard: ShardKey, owner: string): string {
 
 function ShardEvents({ type, shard }: ShardProps) {
   const { events, history } = usePage();
-  const past = events.filter(
+  const past = inOrder(events).filter(
     (e) => e.type === type.name && e.shards?.some((step) => (step.name ?? step.shard) === shard),
   );
   return (
     <Panel title="Events">
       <Trouble problem={history.problem} />
-      {!past.length && <p class="dim">No recent event lists this shard.</p>}
+      {history.data && !past.length && <p class="dim">No recent event lists this shard.</p>}
       <ol class="timeline">
         {past
           .slice(-MOST_EVENTS)
@@ -128,10 +148,9 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
     now.state === "waiting" && !type.workers && `it is waiting for node ${now.node}, which has its state on disk`;
   const remarks = [
     waits,
-    now.blocked,
+    ...causesOf(now),
     now.violation,
     now.apart,
-    now.failedOn && `it failed last on worker ${now.failedOn}: ${now.failure}`,
     now.deferred && `a move is deferred: ${now.deferred}`,
   ];
   return (
@@ -166,9 +185,7 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
       </Panel>
       <Panel title={now.node ? "Why it is there" : "Why it has no owner"}>
         <p>
-          <b>
-            {type.workers && !now.cause ? "No worker has had it yet." : (CAUSES[now.cause] ?? sentence(now.cause))}
-          </b>
+          <b>{(type.workers && WORKER_CAUSES[now.cause]) || (CAUSES[now.cause] ?? sentence(now.cause))}</b>
         </p>
         {remarks.map(
           (text) =>
@@ -192,10 +209,11 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
 
 export function ShardPage({ type, shard }: ShardProps) {
   const { data: now, problem } = usePoll<Explanation>(shardPath(type, shard, "explain"), 1000);
-  const [state, tone] = now?.status ? [now.status, NAME_TONES[now.status]] : (STATES[now?.state ?? ""] ?? []);
+  const [state, tone] = now ? (problem ? ["unknown", "warn"] : tagOf(now)) : [];
   const tools = (
     <>
       {state && <span class={`tag ${tone}`}>{state}</span>}
+      {now?.pinned && <span class="tag">pinned</span>}
       <a class="tools" href={to.placement(type.name)}>
         All shards of {type.name}
       </a>

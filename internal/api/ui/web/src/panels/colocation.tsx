@@ -1,4 +1,5 @@
 import { usePage } from "../cluster";
+import { current } from "../live";
 import { Panel, ShardLink, Table } from "../parts";
 import type { TypeRules } from "../views";
 import { figure, sentence } from "../words";
@@ -25,7 +26,7 @@ function Apart({ rules: t }: { rules: TypeRules }) {
 }
 
 export function ColocationPanel() {
-  const all = usePage().rules.data?.types ?? [];
+  const all = current(usePage().rules).data?.types ?? [];
   const types = all.filter((t) => t.key_separator || t.colocate_with);
   if (!types.length) return null;
   return (

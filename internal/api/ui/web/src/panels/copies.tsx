@@ -1,14 +1,15 @@
 import { usePage } from "../cluster";
 import { progressOf } from "../map/scene";
-import { Bar, Panel, Rest, ShardLink, Table, Way } from "../parts";
+import { Bar, Panel, Rest, ShardLink, Table, Unavailable, Way } from "../parts";
 import { bytes } from "../words";
 
 const MOST = 50;
 
 export function Copies() {
-  const { migrations: all, hueOf } = usePage();
+  const { migrations: all, migrationsProblem, hueOf } = usePage();
   // A handoff without state is over at once, and would only make the page jump.
   const migrations = all.filter((m) => m.phase !== "switching" || m.total > 0 || m.note);
+  if (migrationsProblem) return <Unavailable title="Migrations" problem={migrationsProblem} />;
   if (!migrations.length) return null;
   const activeFirst = migrations.toSorted((a, b) => Number(a.phase === "waiting") - Number(b.phase === "waiting"));
   return (

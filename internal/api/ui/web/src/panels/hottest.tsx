@@ -2,7 +2,7 @@ import { usePage } from "../cluster";
 import { EntityLink } from "../entities/parts";
 import { usePoll } from "../live";
 import { EACH_RESOURCE, loadOf, RESOURCES } from "../load";
-import { Bar, NodeName, Panel, ShardLink, Table } from "../parts";
+import { Bar, NodeName, Panel, ShardLink, Table, Trouble, Unavailable } from "../parts";
 import type { EntityLoad, Resource } from "../views";
 import { figure } from "../words";
 
@@ -53,7 +53,7 @@ function Entities() {
   if (!overview.admin) return <p class="dim">The admin token also shows the busiest entities.</p>;
   const rows = data?.entities.slice(0, MOST) ?? [];
   const [first] = rows;
-  if (!first || problem) return null;
+  if (!first || problem) return <Trouble problem={problem} />;
   return (
     <Table label="Busiest entities" heads={["Busiest entities", "Shard", "Node", RESOURCES.rate.name]}>
       {rows.map((row) => (
@@ -77,7 +77,9 @@ function Entities() {
 }
 
 export function Hottest() {
-  if (!usePage().load) return null;
+  const { load, loadProblem } = usePage();
+  if (loadProblem) return <Unavailable title="Hottest shards" problem={loadProblem} />;
+  if (!load) return null;
   return (
     <Panel title="Hottest shards">
       <div class="halves">

@@ -1,5 +1,5 @@
 import { usePage } from "../cluster";
-import { NodeName, Panel, Table } from "../parts";
+import { NodeName, Panel, Table, Unavailable } from "../parts";
 import type { Violation } from "../views";
 import { count, figure } from "../words";
 
@@ -13,7 +13,9 @@ function describe(v: Violation): string {
 }
 
 export function RulesPanel() {
-  const types = usePage().rules.data?.types.filter((t) => t.require || t.prefer.length) ?? [];
+  const { data, problem } = usePage().rules;
+  if (problem) return <Unavailable title="Placement rules" problem={problem} />;
+  const types = data?.types.filter((t) => t.require || t.prefer.length) ?? [];
   if (!types.length) return null;
   return (
     <Panel title="Placement rules">
@@ -21,7 +23,7 @@ export function RulesPanel() {
         {types.map((t) => (
           <tr key={t.type}>
             <td>{t.type}</td>
-            <td>{t.require || "any node"}</td>
+            <td>{t.require || (t.workers ? "any worker" : "any node")}</td>
             <td>{t.prefer.join("; ") || "none"}</td>
             <td>{figure(t.unpreferred)}</td>
             <td class="text">

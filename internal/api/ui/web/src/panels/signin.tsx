@@ -1,7 +1,7 @@
 import { useLayoutEffect } from "preact/hooks";
 import { token } from "../api";
 
-export function SignIn() {
+export function SignIn({ refusal }: { refusal: string }) {
   useLayoutEffect(() => {
     document.title = "Sign in · Drover";
   }, []);
@@ -26,7 +26,7 @@ export function SignIn() {
         />
         {token.get() && (
           <p class="remark bad" role="alert">
-            The node rejected this token.
+            {refusal}
           </p>
         )}
         <p class="dim">

@@ -1,10 +1,11 @@
 import { usePage } from "../cluster";
 import { EntityLink } from "../entities/parts";
 import { usePoll } from "../live";
-import { NodeName, Omitted, Panel, ShardLink, Table } from "../parts";
+import { NodeName, Omitted, Panel, ShardLink, Table, Unavailable } from "../parts";
 import type { Outliers } from "../views";
 import { figure } from "../words";
 
+const TITLE = "Slowest entities in the last minute";
 const MOST = 5;
 const SLOW = 0.1; // in seconds
 
@@ -16,9 +17,10 @@ export function SlowEntities() {
   const { overview } = usePage();
   const { data, problem } = usePoll<Outliers>(overview.admin ? "cluster/load/outliers" : undefined, 2000);
   const rows = data?.slowest.filter((row) => row.turnSeconds >= SLOW).slice(0, MOST) ?? [];
-  if (problem || !rows.length) return null;
+  if (problem) return <Unavailable title={TITLE} problem={problem} />;
+  if (!rows.length) return null;
   return (
-    <Panel title="Slowest entities in the last minute">
+    <Panel title={TITLE}>
       <Table label="Slow entities" heads={["Entity", "Shard", "Node", "Longest turn"]}>
         {rows.map((row) => (
           <tr key={`${row.type} ${row.escapedId} ${row.node}`}>

@@ -4,6 +4,7 @@ import { EACH_RESOURCE, RESOURCES, shareOf } from "../load";
 import { NodeName, Prose, Rest } from "../parts";
 import { noticesOf } from "../story";
 import { figure, sum } from "../words";
+import { unreported } from "../workers/notices";
 
 const MOST_NOTICES = 8;
 
@@ -66,7 +67,9 @@ function HottestNode() {
 }
 
 export function Summary() {
-  const { nodes, offline, led, overview, load } = usePage();
+  const page = usePage();
+  const { nodes, offline, led, overview, load } = page;
+  const whole = !unreported(page).length;
   const loads = nodes.flatMap((node) => node.load ?? []);
   const total = (key: "entities" | "rate" | "connections" | "failedRequests") =>
     figure(loads.length ? sum(loads.map((load) => load[key] ?? 0)) : null);
@@ -75,8 +78,8 @@ export function Summary() {
   const shards = [...nodes.filter(serves).map((node) => node.shards), ...ofWorkers.map((t) => t.shards - t.unowned)];
   const figures = {
     "Nodes up": `${nodes.filter(serves).length} of ${nodes.filter((node) => node.state !== "left").length}`,
-    ...(types.some((type) => type.workers) && { Workers: figure(load && sum(ofWorkers.map((t) => t.count))) }),
-    "Shards served": figure(led ? sum(shards) : null),
+    ...(types.some((type) => type.workers) && { Workers: figure(whole ? sum(ofWorkers.map((t) => t.count)) : null) }),
+    "Shards served": figure(led && whole ? sum(shards) : null),
     ...(types.some((type) => type.proxy) && {
       Connections: total("connections"),
       "Failed requests, 1 min": total("failedRequests"),

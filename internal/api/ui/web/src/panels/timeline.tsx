@@ -1,6 +1,6 @@
 import { useMemo, useState } from "preact/hooks";
 import { usePage } from "../cluster";
-import { Flows, Panel, Prose, Rest } from "../parts";
+import { Flows, Panel, Prose, Rest, ShardLink } from "../parts";
 import { to } from "../route";
 import { addFlows } from "../story";
 import type { ClusterEvent } from "../views";
@@ -12,8 +12,19 @@ const CHAPTER_PAUSE = 30_000;
 /** A chapter is a run of events that tell one thing, such as the many passes after a join. The oldest comes first. */
 type Chapter = [ClusterEvent, ...ClusterEvent[]];
 
+/** inOrder puts each summary where its first change happened. The cluster tells it at the end of its period. */
+export function inOrder(events: ClusterEvent[]): ClusterEvent[] {
+  const all: ClusterEvent[] = [];
+  for (const e of events) {
+    const before = (other: ClusterEvent) => other.kind === "gap" || Date.parse(other.time) <= Date.parse(e.time);
+    all.splice(e.summary ? all.findLastIndex(before) + 1 : all.length, 0, e);
+  }
+  return all;
+}
+
 function continues(chapter: Chapter, e: ClusterEvent): boolean {
   const [first] = chapter;
+  if (e.summary) return false;
   if (e.type !== first.type || Date.parse(e.time) - Date.parse((chapter.at(-1) ?? e).time) > CHAPTER_PAUSE)
     return false;
   if (e.kind === "shards_moved") return first.kind === "shards_moving";
@@ -23,7 +34,7 @@ function continues(chapter: Chapter, e: ClusterEvent): boolean {
 function chaptersOf(events: ClusterEvent[]): Chapter[] {
   const chapters: Chapter[] = [];
   let open: Chapter | undefined;
-  for (const e of events) {
+  for (const e of inOrder(events)) {
     // An audit event does not interrupt the moves that its request has started.
     if (e.kind === "audit") chapters.push([e]);
     else if (open && continues(open, e)) open.push(e);
@@ -47,9 +58,15 @@ function interleave(chapters: Chapter[], observed: ClusterEvent[]): Chapter[] {
   return [...all, ...rest.reverse()];
 }
 
+/** shardsIn counts a shard once, if the events list it. */
+function shardsIn(events: ClusterEvent[]): number {
+  const listed = events.flatMap((e) => e.shards ?? []).map((step) => step.shard);
+  return sum(events.map((e) => e.count ?? 0)) - listed.length + new Set(listed).size;
+}
+
 function titleOf(chapter: Chapter): string {
   const [{ kind, type, text }] = chapter;
-  const shards = (of: string) => sum(chapter.map((e) => (e.kind === of ? (e.count ?? 0) : 0)));
+  const shards = (of: string) => shardsIn(chapter.filter((e) => e.kind === of));
   if (chapter.length === 1) return text;
   if (kind === "shards_homed") return `Allocated ${count(shards(kind), "shard")} of ${type}.`;
   if (kind !== "shards_moving") return `${text} (${chapter.length} times)`;
@@ -88,7 +105,7 @@ function Decisions({ events }: { events: ClusterEvent[] }) {
 }
 
 function toneOf(e: ClusterEvent): string {
-  if (e.kind === "node_lost" || e.kind === "service_down") return "bad";
+  if (["node_lost", "workers_lost", "service_down"].includes(e.kind)) return "bad";
   if (["node_joined", "node_healthy", "service_up"].includes(e.kind)) return "good";
   if (e.warning) return "warn";
   return e.decision ? "busy" : "";
@@ -97,6 +114,7 @@ function toneOf(e: ClusterEvent): string {
 function Entry({ chapter }: { chapter: Chapter }) {
   const [first] = chapter;
   const { time } = chapter.at(-1) ?? first;
+  const { type = "", summary, warning, shards = [] } = first;
   const decisions = chapter.filter((e) => e.decision);
   return (
     <li class={toneOf(first)}>
@@ -114,7 +132,14 @@ function Entry({ chapter }: { chapter: Chapter }) {
             <Prose text={first.why} />
           </p>
         )}
-        {first.observed && first.flows && <Flows flows={first.flows} />}
+        {summary && warning && shards.length > 0 && (
+          <p class="numbers">
+            {shards.map((step) => (
+              <ShardLink key={step.name ?? step.shard} type={type} shard={step.name ?? step.shard} />
+            ))}
+          </p>
+        )}
+        {!decisions.length && (first.observed || summary) && first.flows && <Flows flows={first.flows} />}
         {first.observed && <p class="dim">Observed by this page.</p>}
         {decisions.length > 0 && <Flows flows={addFlows(decisions)} />}
         {decisions.length > 1 && <Decisions events={decisions} />}
@@ -149,7 +174,7 @@ export function Timeline({ atOnce = AT_ONCE, only }: { atOnce?: number; only?(e:
   return (
     <Panel title="Timeline" tools={tools}>
       {history.problem && !offline && <p class="remark warn">{sentence(history.problem.message)}</p>}
-      {!chapters.length && <p class="dim">No events yet.</p>}
+      {history.data && !chapters.length && <p class="dim">No events yet.</p>}
       <ol class="timeline">
         {chapters.slice(0, most).map((chapter) => (
           <Entry key={chapter[0].id} chapter={chapter} />

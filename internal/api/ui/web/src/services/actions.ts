@@ -13,9 +13,18 @@ function downgrade({ version: from }: Code, { version: to }: Code): string | und
   return `The state version falls from ${from} to ${to}. Entities with a newer state become unavailable.`;
 }
 
+/** unreadable tells the node that the operator has accepted the risk of a downgrade. */
+const unreadable = (risk?: string): string => (risk ? "&allow_unreadable=1" : "");
+
 export function rollBack(service: Service, previous: Code): Action {
   const { type, active, revision } = service;
-  const risk = downgrade(active, previous);
+  const lower = downgrade(active, previous);
+  const renamed =
+    active.name &&
+    previous.name &&
+    previous.name !== active.name &&
+    `That is the service “${previous.name}”, not “${active.name}”.`;
+  const risk = [lower, renamed].filter(Boolean).join(" ");
   return {
     verb: "Roll back",
     title: `Roll back the service ${type}`,
@@ -25,7 +34,7 @@ export function rollBack(service: Service, previous: Code): Action {
       "To return to the active code afterwards, swap it in again.",
     ],
     risk,
-    path: url`cluster/services/${type}/rollback?revision=${revision}&force=${risk ? 1 : 0}`,
+    path: url`cluster/services/${type}/rollback?revision=${revision}&force=${risk ? 1 : 0}` + unreadable(lower),
   };
 }
 
@@ -49,7 +58,9 @@ export function promote(service: Service, shadow: ServiceShadow): Action {
       ...(shadow.errors ? [`It gave no valid answer to ${count(shadow.errors, "turn")}.`] : []),
     ],
     risk: [oneWay, lower, renamed].filter(Boolean).join(" "),
-    path: url`cluster/services/${type}/promote?revision=${revision}&one_way=${oneWay ? 1 : 0}&force=${force}`,
+    path:
+      url`cluster/services/${type}/promote?revision=${revision}&one_way=${oneWay ? 1 : 0}&force=${force}` +
+      unreadable(lower),
   };
 }
 

@@ -10,10 +10,11 @@ import { codeName, downHosts, FAILING_SHARE, fails, isFailing } from "./code";
 
 const linkTo = (type: string) => ({ text: `Show the service ${type}`, href: to.services(type) });
 
-function wayBack({ previous, changed }: Service): string {
+function wayBack({ previous, previousError, changed }: Service): string {
   const check = "Check the service's process and its log.";
   if (!previous || !changed) return check;
-  return `${check} Its code was changed at ${clock(changed)}. You can roll back to ${codeName(previous)}.`;
+  const back = previousError ? "A rollback is not possible now." : `You can roll back to ${codeName(previous)}.`;
+  return `${check} Its code was changed at ${clock(changed)}. ${back}`;
 }
 
 const ofSeveral = (title: string, lines: string[]): Notice => ({

@@ -99,7 +99,7 @@ function origin({ cause, changed, probation }: Service, { version }: Code): stri
 }
 
 export function ServiceCard({ service }: { service: Service }) {
-  const { type, active, previous, shadow, failure, rollbackError, nodes } = service;
+  const { type, active, previous, shadow, failure, rollbackError, previousError, nodes } = service;
   const drifted = nodes.filter((host) => host.drift).map((host) => host.node);
   const troubledFirst = nodes.toSorted((a, b) => Number(!a.error) - Number(!b.error));
   return (
@@ -112,12 +112,19 @@ export function ServiceCard({ service }: { service: Service }) {
           <span class="dim">runs</span> {codeName(active)}
         </h2>
         <Status service={service} />
-        <span class="tools">{previous && <Act action={rollBack(service, previous)} />}</span>
+        <span class="tools">
+          {previous && <Act action={rollBack(service, previous)} disabled={!!previousError} />}
+        </span>
       </header>
       <p class="dim">
         {origin(service, active)}{" "}
         {previous ? `Before that, it ran ${codeName(previous)}.` : "There is no code to roll back to."}
       </p>
+      {previous && previousError && (
+        <p class="remark warn">
+          <b>A rollback is not possible now.</b> {sentence(previousError)}
+        </p>
+      )}
       {failure && (
         <p class="remark warn">
           <b>Rolled back automatically.</b> {sentence(failure)}

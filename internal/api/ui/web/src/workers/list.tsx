@@ -1,30 +1,40 @@
 import { useMemo, useState } from "preact/hooks";
 import { usePage } from "../cluster";
-import { TextInput } from "../input";
-import { Bar, NodeName, Panel, Rest, Table, Trouble } from "../parts";
-import type { Worker } from "../views";
-import { count, figure } from "../words";
+import { matches, TextInput, useQuery } from "../input";
+import { Bar, NodeName, NodeNames, Panel, Rest, Table, Trouble } from "../parts";
+import type { Worker, WorkerType } from "../views";
+import { clock, count, figure } from "../words";
 import { metricNames, remarksOf, WorkerHealth } from "./state";
 
 const AT_ONCE = 50;
 
 export const tagsOf = ({ tags = {} }: Pick<Worker, "tags">): string[] => Object.entries(tags).map((t) => t.join("="));
 
+function Losses({ count: lost, since, missing, latest }: NonNullable<WorkerType["losses"]>) {
+  const names = [...new Set(latest.map(({ name }) => name))];
+  return (
+    <p class={missing ? "remark warn" : "dim"}>
+      {count(lost, "worker")} lost since {clock(since)}, {figure(missing)} not replaced. The latest:{" "}
+      <NodeNames names={names} />
+    </p>
+  );
+}
+
 export function WorkerList() {
   const { type, workerType, workers, hueOf } = usePage();
-  const [filter, setFilter] = useState("");
+  const [filter, setFilter] = useQuery("workers");
   const [most, setMost] = useState(AT_ONCE);
   const metrics = useMemo(
     () => metricNames(workers).map((name) => ({ name, top: Math.max(...workers.map((w) => w.metrics?.[name] ?? 0)) })),
     [workers],
   );
   const found = useMemo(
-    () => workers.filter((w) => [w.name, w.zone, w.address, ...tagsOf(w)].some((text) => text.includes(filter))),
+    () => workers.filter((w) => matches(filter, [w.name, w.zone, w.address, ...tagsOf(w)])),
     [workers, filter],
   );
   if (!type?.workers) return null;
   const all = workerType.data?.types[0];
-  const tools = workers.length > 12 && (
+  const tools = (workers.length > 12 || filter) && (
     <span class="tools">
       <TextInput label="Name, zone or tag" value={filter} change={setFilter} />
     </span>
@@ -38,6 +48,8 @@ export function WorkerList() {
           unhealthy, {figure(all.overdue)} overdue.
         </p>
       )}
+      {all?.losses && <Losses {...all.losses} />}
+      {all && filter && !found.length && <p class="dim">No worker matches.</p>}
       {found.length > 0 && (
         <Table
           label="Health and load of workers"

@@ -3,8 +3,8 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { url } from "../api";
-import { TextInput } from "../input";
-import { usePoll } from "../live";
+import { TextInput, useQuery } from "../input";
+import { current, usePoll } from "../live";
 import { NodeName, Panel, ShardLink, Table, Trouble } from "../parts";
 import type { NamedShard, NamedShards } from "../views";
 import { count, sentence } from "../words";
@@ -26,23 +26,23 @@ const noteOf = ({ blocked, failedOn, failure }: NamedShard): string =>
 
 /** NameList lists all names of a type, or those of one worker. */
 export function NameList({ type, owner = "", tools }: { type: string; owner?: string; tools?: ComponentChildren }) {
-  const [{ prefix, state, after }, setQuery] = useState({ prefix: "", state: "", after: "" });
-  const path = url`shards/${type}?data=0&limit=${AT_ONCE}&owner=${owner}&prefix=${prefix}&after=${after}`;
-  const { data, problem } = usePoll<NamedShards>(state ? path + url`&state=${state}` : path, 2000);
+  const [search, setSearch] = useQuery(`search.${type}`);
+  const [state, setState] = useQuery(`state.${type}`);
+  const [cursor, setCursor] = useState({ query: "", after: "" });
+  const query = url`owner=${owner}&search=${search.trim()}` + (state && url`&state=${state}`);
+  const after = cursor.query === query ? cursor.after : "";
+  const path = url`shards/${type}?data=0&limit=${AT_ONCE}&after=${after}&` + query;
+  const { data, problem } = current(usePoll<NamedShards>(path, 2000));
   const filters = (
     <span class="tools">
       {tools}
-      <select
-        aria-label="State"
-        value={state}
-        onChange={(e) => setQuery({ prefix, state: e.currentTarget.value, after: "" })}
-      >
+      <select aria-label="State" value={state} onChange={(e) => setState(e.currentTarget.value)}>
         <option value="">any state</option>
         {Object.keys(NAME_TONES).map((name) => (
           <option key={name}>{name}</option>
         ))}
       </select>
-      <TextInput label="Name begins with" value={prefix} change={(prefix) => setQuery({ prefix, state, after: "" })} />
+      <TextInput label="Name contains" value={search} change={setSearch} />
     </span>
   );
   return (
@@ -56,7 +56,8 @@ export function NameList({ type, owner = "", tools }: { type: string; owner?: st
                 <ShardLink type={type} shard={s.name} />
               </td>
               <td>
-                <span class={`tag ${NAME_TONES[s.state]}`}>{s.state}</span>
+                <span class={`tag ${NAME_TONES[s.state]}`}>{s.state}</span>{" "}
+                {s.pinned && <span class="tag">pinned to {s.pinned}</span>}
               </td>
               <td>
                 <NodeName name={s.owner ?? ""} none="none" />
@@ -71,12 +72,12 @@ export function NameList({ type, owner = "", tools }: { type: string; owner?: st
         <p class="dim">
           Showing {data.shards.length} of the type's {count(data.total ?? 0, "name")}.{" "}
           {after && (
-            <button type="button" onClick={() => setQuery({ prefix, state, after: "" })}>
+            <button type="button" onClick={() => setCursor({ query, after: "" })}>
               First page
             </button>
           )}{" "}
           {data.next && (
-            <button type="button" onClick={() => setQuery({ prefix, state, after: data.next ?? "" })}>
+            <button type="button" onClick={() => setCursor({ query, after: data.next ?? "" })}>
               Next page
             </button>
           )}

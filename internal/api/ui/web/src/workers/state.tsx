@@ -1,10 +1,7 @@
 // The state of workers, in words.
 
-import type { Cluster } from "../cluster";
-import { panelLink, to } from "../route";
-import type { Notice } from "../story";
 import type { Worker } from "../views";
-import { byName, count, firstLines, sentence } from "../words";
+import { byName, sentence } from "../words";
 
 export const remarksOf = (w: Worker): string[] =>
   [
@@ -36,26 +33,4 @@ export function WorkerHealth({ worker: { state, unhealthy, overdue } }: { worker
       {trouble && <span class="tag warn">{trouble}</span>}
     </>
   );
-}
-
-export function workerTroubles({ load }: Cluster): Notice[] {
-  return (load?.workers ?? []).flatMap(({ type, count: all, unowned, unhealthy, overdue, workers }) => {
-    const links = [panelLink(to.placement(type), "Workers")];
-    const notices: Notice[] = [];
-    if (unowned) {
-      notices.push({
-        tone: "bad",
-        title: all ? `${count(unowned, "shard")} of ${type} without a worker.` : `Type ${type} has no worker.`,
-        lines: ["Nothing works on a shard without an owner."],
-        next: all ? "If this lasts, add workers, or check their logs. A shard's page says why." : "Start a worker.",
-        links,
-      });
-    }
-    if (unhealthy || overdue) {
-      const lines = workers.flatMap((w) => remarksOf(w).map((text) => `Worker ${w.name}: ${text}`));
-      const title = `Type ${type} has ${unhealthy ? "unhealthy" : "overdue"} workers.`;
-      notices.push({ tone: "warn", title, lines: firstLines(lines), next: "Check their logs.", links });
-    }
-    return notices;
-  });
 }
