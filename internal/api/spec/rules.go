@@ -55,8 +55,9 @@ func IsRule(name string) bool {
 
 // RulesView is GET /cluster/rules.
 type RulesView struct {
-	Types []TypeRulesView `json:"types"`          // that have a key separator, or a rule in the cluster or a file, by name
-	Pins  []PinsView      `json:"pins,omitempty"` // of the types that have some, except named ones
+	Types []TypeRulesView `json:"types"` // that have a key separator, or a rule in the cluster or a file, by name
+
+	Pins []PinsView `json:"pins,omitempty"` // of the types that have some, except named ones
 }
 
 // MostPins bounds PinsView.Shards.
