@@ -25,6 +25,10 @@ const (
 	roundTimeout = 3 * time.Second
 	// A round is late after this fraction of a lease. A call may wait for two, and its worker waits an eighth.
 	lateRound = 20
+	// The summary of a change is told with the first entry after its period, of up to a minute (package events). So
+	// for summaryTime after a change, there is a round every summaryRound, even if no worker is left to call.
+	summaryTime  = 70 * time.Second
+	summaryRound = 10 * time.Second
 	// descriptionsPerBatch keeps the answer to a batch small, in bytes, because renewals wait for it.
 	descriptionsPerBatch = 2 * workerapi.MaxDescriptions
 )
@@ -52,6 +56,7 @@ type rounds struct {
 	next    sharding.Instant
 	beganAt sharding.Instant // of the last round
 	lateAt  sharding.Instant // when a round was last found to endanger leases
+	endAt   sharding.Instant // of the rounds for summaries
 	turn    int              // the type whose changes come first
 }
 
@@ -181,7 +186,11 @@ func (m *Machine) driveWorkers() {
 			}
 		}
 	}
-	if !x.open && m.at >= x.next && len(x.waiting)+len(changed) > 0 {
+	if len(changed) > 0 {
+		x.endAt = m.at.Add(summaryTime)
+	}
+	forSummaries := m.at < x.endAt && m.at.Sub(x.beganAt) >= summaryRound
+	if !x.open && m.at >= x.next && (len(x.waiting)+len(changed) > 0 || forSummaries) {
 		m.beginRound(changed)
 	}
 }

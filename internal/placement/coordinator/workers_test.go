@@ -179,6 +179,21 @@ func TestShardsStayWhileThePreferredWorkersAreFull(t *testing.T) {
 	assert.Equal(t, before, r.m.state.Shards("t"))
 }
 
+// Events are told with later entries, so the log goes on for a while after the last worker has died.
+func TestRoundsOutlastTheLastWorker(t *testing.T) {
+	r := newWorkerRig(t, 3, nil)
+	w := r.establish(1)[0]
+	w.silent = true
+	r.until(func() bool { return !r.registered(w) })
+	r.entries = 0
+	r.run(65 * time.Second)
+	assert.Equal(t, 6, r.entries)
+	r.run(time.Minute)
+	r.entries = 0
+	r.run(time.Minute)
+	assert.Zero(t, r.entries)
+}
+
 func TestWorkersInTightLoopsAreThrottled(t *testing.T) {
 	r := newWorkerRig(t, 3, nil)
 	ws := r.establish(3)
