@@ -144,7 +144,12 @@ func (c *Call) checkLoad() error {
 		if err := checkLabel("metric", name); err != nil {
 			return err
 		}
-		if n := len(c.Load[name]); n != len(c.Running) && c.Digest == "" {
+		n := len(c.Load[name])
+		if n > MaxGrants { // a digest leaves the exact number to the leader
+			return fmt.Errorf("metric %q has %d values: want one for each running shard, and at most %d", name, n,
+				MaxGrants)
+		}
+		if n != len(c.Running) && c.Digest == "" {
 			return fmt.Errorf("metric %q has %d values: want one for each of the %d running shards", name, n,
 				len(c.Running))
 		}

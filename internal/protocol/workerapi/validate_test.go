@@ -44,6 +44,9 @@ var badFields = map[string]string{
 	`"running":[[4294967297,1]]`:                  "not a grant",
 	`"running":[[1,9007199254740992]]`:            "not a grant",
 	`"running":[[1,1]],"failed":[[1,1]]`:          "twice",
+	`"digest":"a","running":[[1,1]]`:              "digest",
+	`"digest":"a","state":"leaving"`:              "digest",
+	`"digest":"` + strings.Repeat("a", 65) + `"`:  "digest",
 	`"running":[[1,1]],"load":{"a":[]}`:           "one for each",
 	`"load":{"a":[],"b":[],"c":[],"d":[],"e":[]}`: "at most 4",
 	`"error":"` + strings.Repeat("a", 1025) + `"`: "shorten",
@@ -78,6 +81,16 @@ func TestLargestCallFits(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, c, read)
 	c.Failed = []Grant{{1, 1}}
+	assert.ErrorContains(t, c.Validate(), "at most 40000")
+}
+
+// The leader cannot decode an array of any length, and the other calls of the batch would fail with this one.
+func TestLoadWithADigestIsBounded(t *testing.T) {
+	c, err := parse([]byte(identity + `,"digest":"a"}`))
+	require.NoError(t, err)
+	c.Load = map[string][]float64{"cost": make([]float64, MaxGrants)}
+	assert.NoError(t, c.Validate())
+	c.Load["cost"] = append(c.Load["cost"], 0)
 	assert.ErrorContains(t, c.Validate(), "at most 40000")
 }
 
