@@ -44,3 +44,17 @@ func TestOutdatedDigestIsRefused(t *testing.T) {
 	r.until(func() bool { return both[0].shards() == 8 })
 	assert.Equal(t, outdated, r.call("t", call).Replies[0])
 }
+
+// Rule 8: a call shows a restore even if its digest is refused, and its worker never sends the lists.
+func TestRefusedDigestShowsARestore(t *testing.T) {
+	r := newWorkerRig(t, 12, nil)
+	r.digests = true
+	older := snapshotOf(t, r.m.State())
+	all := r.establish(3)
+	require.NoError(t, r.m.Restore(older))
+	r.failOver()
+	require.Equal(t, workerapi.Outdated, r.call("t", r.nextCall(all[1])).Replies[0].State)
+	r.workers = r.workers[:1]
+	r.add("")
+	r.outlast(all[0], func() {})
+}

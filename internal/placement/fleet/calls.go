@@ -30,11 +30,11 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 	if f.t.Named() && !c.Names {
 		return &workerapi.Reply{State: workerapi.Unnamed}
 	}
+	f.noteAhead(now, c) // first, because a restore also makes digests outdated
 	expanded := c.Digest == "" || f.expand(who, c)
 	if !expanded {
 		return &workerapi.Reply{State: workerapi.Outdated}
 	}
-	f.noteAhead(now, c)
 	if c.State != "" && f.pending.joining[who] { // it would be registered after its end, and seem to die young
 		delete(f.pending.joining, who)
 		isIt := func(w protocol.JoinedWorker) bool { return w.Member == who }

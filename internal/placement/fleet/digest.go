@@ -14,7 +14,7 @@ import (
 // Most renewals change nothing, and their lists would be most of their cost. So a reply that only confirms what its
 // worker runs has a digest of that list, and the worker's next call may send the digest in place of its lists.
 //
-// The leader expands such a call from the replicated state, before anything else reads it. So it is either refused, or
+// The leader expands such a call from the replicated state, before it reviews any shard. So it is either refused, or
 // is exactly the call that the worker would have sent in full. A new leader needs nothing from the old one for that.
 
 // digestOf returns the first 128 bits of the SHA-256 of a list, as text.
