@@ -25,11 +25,13 @@ func TestMakeRunsWhatHasChanged(t *testing.T) {
 case "$*" in
 *--print*) echo /;;
 *mine.wasm*|build*) printf 'compile ' >>build/ran; mkdir -p target/wasm32-wasip1/release; touch Cargo.lock
+  [ "$EDIT" != compile ] || echo 9 >version
   tee build/mine.wasm <version >target/wasm32-wasip1/release/strategy.wasm; [ "$FAIL" != compile ];;
 *) printf '' >>build/checked;;
 esac`
 	const drover = `#!/bin/sh
 case "$*" in *--strict) step=search;; *scenarios) step=scenarios;; *) exit;; esac
+[ "$EDIT" != $step ] || rm scenarios/undone.toml
 printf '%s ' $step >>build/ran; [ "$FAIL" != $step ]`
 	for _, l := range Languages() {
 		files, err := l.Project("mine", "drover")
@@ -60,6 +62,11 @@ printf '%s ' $step >>build/ran; [ "$FAIL" != $step ]`
 			{"mkdir data-a; touch data-a/LOCK; echo >>node.toml; rm mine.wasm; make", "", "2"},
 			{"! FAIL=search make -B", "compile search", "2"},
 			{"make", "search", "2"},
+			// An edit during a step is undone afterwards.
+			{"echo 3 >version; EDIT=compile make build; echo 3 >version; make", "compile compile search", "3"},
+			{"touch scenarios/undone.toml; EDIT=search make test; touch scenarios/undone.toml", "search", "3"},
+			{"make", "compile search", "3"},
+			{"make", "", "3"},
 		} {
 			cmd := exec.CommandContext(t.Context(), "sh", "-c",
 				"mkdir -p build && : >build/ran && "+strings.ReplaceAll(step.script, "; ", " && "))

@@ -7,10 +7,12 @@ SKIP = -name '.?*' ! -name .cargo ! -name .. -o -name '*~' -o -name '*.wasm' -o 
 
 # A step that has succeeded leaves a file whose name has a checksum of its inputs. Unlike modification times, that also
 # covers deleted files and an older drover. A step that fails or is killed leaves no such file.
-sum = $(shell { $(1); } 2>/dev/null | LC_ALL=C sort | cksum | tr ' ' -)
-BUILT := build/built-$(call sum,find -L $(SOURCES) \( $(SKIP) \) -prune -o -type f -exec cksum {} +; \
-  cksum <"$$(command -v "$(DROVER)")")
-TESTED := build/tested-$(call sum,find -L scenarios -type f -name '*.toml' -exec cksum {} +)
+sum = { $(1); } 2>/dev/null | LC_ALL=C sort | cksum | tr ' ' -
+sum_sources = $(call sum,find -L $(SOURCES) \( $(SKIP) \) -prune -o -type f -exec cksum {} +)
+sum_scenarios = $(call sum,find -L scenarios -type f -name '*.toml' -exec cksum {} +)
+SOURCES_SUM := $(shell $(sum_sources))
+BUILT := build/built-$(SOURCES_SUM)-$(shell $(call sum,cksum <"$$(command -v "$(DROVER)")"))
+TESTED := build/tested-$(shell $(sum_scenarios))
 # Each make keeps its own copy of what it tests, because drover dev may build at the same time.
 COPY := build/tested-by-$(shell echo $$$$)
 
@@ -25,15 +27,17 @@ all: test
 build: $(BUILT)
 test: $(TESTED)
 
+# After an edit during a step, the next make starts again, even if that edit has been undone by then.
 $(BUILT): $(wildcard Cargo.lock) $(if $(and $(wildcard $(BUILT)),$(wildcard build/my-strategy.wasm)),,compiler)
 	@mkdir -p build && rm -f build/built-* build/tested-*
 	$(COMPILE)
-	@touch $@
+	@[ $(SOURCES_SUM) != "$$($(sum_sources))" ] || touch $@
 
 $(TESTED): $(BUILT) | $(HARNESS)
 	@rm -f $@ && cp build/my-strategy.wasm $(COPY)
 	$(UNIT_TESTS)
 	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
+	@[ $@ = "build/tested-$$($(sum_scenarios))" ] || rm -f $(BUILT)
 	@mv $(COPY) $@
 
 # drover dev gives this module to its own nodes, and runs the other tests afterwards.
