@@ -40,25 +40,26 @@ func newPlanCommand() *cobra.Command {
 		Short: "Predict the effect of a failure or a change",
 		Long: `Predict the effect of a failure or a change, without changing the cluster. The plan runs the
 coordinator and your strategies on a copy of the cluster's state. All changes happen at once, and
-their flags can be repeated. NODES are names such as a,b or a selector such as zone=b.
+their flags can be repeated. NODES are names such as a,b or a selector such as zone=b. They
+include workers, except that the name of a node means only that node.
 
 The exit code is 0 if the result is safe, 3 if it leaves less redundancy, breaks a rule or has a
-strategy with a finding, and 4 if it is unsafe. With --fewest-nodes, it is 0 if a size was found,
-and otherwise 4.
+strategy with a finding, 4 if it is unsafe, and 5 if something could not be judged. With
+--fewest-nodes, it is 0 if a size was found, and otherwise 4.
 
 The node at --address makes the plan within 2 minutes, for up to 250 nodes and 200,000 shards. With
 --save, --save-scenario, --timeout or a strategy file, this command downloads the state and plans
 by itself.`,
 		Example: `  drover cluster plan --lose zone=b
   drover cluster plan --drain d,e,f --add 1
-  drover cluster plan --workers poller --lose zone=b
+  drover cluster plan --workers poller --lose zone=b --add 2
   drover cluster plan --load-factor 2 --fewest-nodes`,
 	}
 	var f planFlags
 	flags, r := cmd.Flags(), &f.request
 	flags.StringArrayVar(&r.Lose, "lose", nil, "lose these `NODES` without warning")
 	flags.StringArrayVar(&r.Drain, "drain", nil, "drain these `NODES`")
-	flags.StringVar((*string)(&r.Workers), "workers", "", "apply --lose, --drain and --add to workers of this `type`")
+	flags.StringVar((*string)(&r.Workers), "workers", "", "limit --lose, --drain and --add to workers of this `type`")
 	flags.StringArrayVar(&f.add, "add", nil, "add `N` nodes; also N,zone=ZONE,like=NODE")
 	flags.StringArrayVar(&f.set, "set", nil, "change a rule, min_replicas or standby: `type.TYPE.KEY=VALUE`")
 	flags.StringArrayVar(&f.strategies, "strategy", nil, "`TYPE=STRATEGY`: a file, builtin:NAME or shadow")

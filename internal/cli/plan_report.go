@@ -20,6 +20,7 @@ import (
 const (
 	exitDegraded = 3
 	exitUnsafe   = 4
+	exitUnknown  = 5
 )
 
 // reportPlan prints a plan, and returns the exit code of its verdict.
@@ -36,6 +37,8 @@ func reportPlan(cmd *cobra.Command, v *spec.PlanView, asJSON bool) (err error) {
 		return nil
 	case v.Fewest == nil && v.Verdict == spec.PlanDegraded:
 		return command.ExitWith(exitDegraded)
+	case v.Fewest == nil && v.Verdict == spec.PlanUnknown:
+		return command.ExitWith(exitUnknown)
 	}
 	return command.ExitWith(exitUnsafe)
 }

@@ -34,6 +34,7 @@ func TestPlanOffline(t *testing.T) {
 		"--set type.counter.require=zone!=z3":                               exitDegraded,
 		"--load-factor 4 --node-rate 60":                                    exitUnsafe,
 		"--load-factor 4 --node-rate 60 --fewest-nodes":                     0,
+		"--load-factor 4":                                                   exitUnknown,
 		"--node-rate 1 --fewest-nodes":                                      exitUnsafe,
 		"--drain f --strategy counter=../../host/testdata/attack/exit.wasm": exitUnsafe,
 

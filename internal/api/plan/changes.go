@@ -74,28 +74,58 @@ func selectorHint(nodes []selector.Labels, word string) string {
 		strings.Join(terms[:min(len(terms), 3)], " or ")
 }
 
-// selectNodes selects among the workers of a type, or for "" among the nodes.
-func (s *simulation) selectNodes(terms []string, workers sharding.TypeName) ([]*model.Node, error) {
+// selectable returns the workers of a type. For "" it returns the nodes, followed by all workers if those count too.
+func (s *simulation) selectable(workers sharding.TypeName, alsoWorkers bool) []*model.Node {
+	if workers == "" && alsoWorkers {
+		return slices.Concat(s.Nodes, s.Workers)
+	}
+	return s.Owners(workers)
+}
+
+// selectNodes is Select among nodes and workers. A name that a node has means only that node.
+func (s *simulation) selectNodes(terms []string, workers sharding.TypeName, alsoWorkers bool) ([]*model.Node, error) {
 	var labels []selector.Labels
-	owners := s.Owners(workers)
-	for _, n := range owners {
+	members := s.selectable(workers, alsoWorkers)
+	for _, n := range members {
 		labels = append(labels, n.Labels())
 	}
-	names, err := Select(labels, terms)
-	return filter(owners, func(n *model.Node) bool {
-		_, selected := slices.BinarySearch(names, n.Member.Node)
-		return selected
-	}), s.explainSelection(err, terms, workers)
+	if _, err := Select(labels, terms); err != nil {
+		return nil, s.explainSelection(err, terms, workers, alsoWorkers)
+	}
+	named, selectors := namesIn(terms), []selector.Selector{}
+	for _, term := range filter(terms, IsSelector) {
+		parsed, _ := selector.Parse(term) // Select has checked it
+		selectors = append(selectors, parsed)
+	}
+	return filter(members, func(n *model.Node) bool {
+		return named[n.Member.Node] && (workers != "" || !s.isNamesake(n)) ||
+			slices.ContainsFunc(selectors, func(sel selector.Selector) bool { return sel.Matches(n.Labels()) })
+	}), nil
+}
+
+// namesIn returns the names in the terms that are no selectors.
+func namesIn(terms []string) map[sharding.NodeID]bool {
+	names := map[sharding.NodeID]bool{}
+	for _, list := range filter(terms, func(term string) bool { return !IsSelector(term) }) {
+		for name := range strings.SplitSeq(list, ",") {
+			names[sharding.NodeID(strings.TrimSpace(name))] = true
+		}
+	}
+	return names
+}
+
+// isNamesake reports whether a worker has the name of a node.
+func (s *simulation) isNamesake(w *model.Node) bool {
+	return w.WorksOn != "" && slices.ContainsFunc(s.Nodes, func(n *model.Node) bool {
+		return n.Member.Node == w.Member.Node
+	})
 }
 
 // apply makes the changes of a request. When it returns, standbys have taken over, and nothing has been copied.
 func (s *simulation) apply(r *spec.PlanRequest) error {
-	if err := s.resolveWorkers(r); err != nil {
-		return err
-	}
-	losing, errLose := s.selectNodes(r.Lose, r.Workers)
-	draining, errDrain := s.selectNodes(r.Drain, r.Workers)
-	leaving, errLeave := s.selectNodes(r.Leave, "")
+	losing, errLose := s.selectNodes(r.Lose, r.Workers, true)
+	draining, errDrain := s.selectNodes(r.Drain, r.Workers, r.DrainType == "")
+	leaving, errLeave := s.selectNodes(r.Leave, "", false)
 	requests, err := s.requestsOf(r)
 	if err := cmp.Or(errLose, errDrain, errLeave, err); err != nil {
 		return err
@@ -123,15 +153,16 @@ func (s *simulation) apply(r *spec.PlanRequest) error {
 	for _, n := range leaving {
 		n.Leaves = true
 	}
-	if r.DrainType != "" {
-		for _, n := range filter(draining, (*model.Node).IsUp) {
-			q := coordinator.DrainType{Node: n.Member.Node, Type: r.DrainType, On: true}
-			s.Request(q)
-			if n.WorksOn != "" {
-				n.Change = model.Drained
-				s.Commit() // the drain of the last worker is refused
-			}
+	for _, n := range filter(draining, (*model.Node).IsUp) {
+		if t := cmp.Or(n.WorksOn, r.DrainType); t != "" {
+			s.Request(coordinator.DrainType{Node: n.Member.Node, Type: t, On: true})
 		}
+		if n.WorksOn != "" {
+			n.Change = model.Drained
+			s.Commit() // the drain of the last worker is refused
+		}
+	}
+	if r.DrainType != "" {
 		draining = nil
 	}
 	drains := func(n *model.Node) bool { return n.IsUp() && (n.Leaves || slices.Contains(draining, n)) }

@@ -16,7 +16,6 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/simulator/model"
 )
 
@@ -40,7 +39,12 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Trial) 
 	if err != nil {
 		return v, err
 	}
+	if err := s.resolveWorkers(&r); err != nil {
+		return v, err
+	}
 	v.NodeRate = cmp.Or(r.NodeRate, s.estimateNodeRate())
+	var doubts findings
+	s.checkFigures(&doubts, &r, v.NodeRate)
 	now := s.inspect(atOnce)
 	v.Workers = s.workersNow()
 	if err := s.apply(&r); err != nil {
@@ -69,8 +73,15 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Trial) 
 	if s.Unsettled && len(r.Strategies) > 0 { // a rehearsal omits this if the active strategy does the same
 		(*findings)(&v.Findings).add(spec.PlanDegraded, "strategy",
 			"the moves did not end within the simulation: check the strategy with drover strategy test")
+	} else if s.Unsettled {
+		doubts.unknown("the final placement is not judged, because the moves did not end within the simulation")
 	}
-	s.judge(&v)
+	s.checkZones(&doubts, &r)
+	for k := 0; v.Quorum && k < len(v.Workers); k++ {
+		t := v.Workers[k].Type
+		s.judgeWorkerLoad(&doubts, t, strategies, r.LoadFactor > 1 && cmp.Or(r.Workers, t) == t)
+	}
+	s.judge(&v, doubts...)
 	v.Notes = append(v.Notes, s.notes(&v, &r)...)
 	for _, t := range s.State.Types() {
 		if warning := strategies.NearLimit(t); warning != "" && s.Failures[t] == "" {
@@ -155,10 +166,7 @@ func (s *simulation) notes(v *spec.PlanView, r *spec.PlanRequest) (notes []strin
 			notes = append(notes, text)
 		}
 	}
-	silent := func(m coordinator.CapturedMember) bool { return m.Report == nil }
-	note(slices.ContainsFunc(s.from.Leader.Members, silent),
-		"some nodes have not reported to this leader yet, so load and bytes may be too low: plan again in a moment")
-	note(v.NodeRate == 0 && (r.LoadFactor > 1 || r.FewestNodes),
+	note(v.NodeRate == 0 && r.FewestNodes,
 		"the cluster is too idle to estimate how much traffic a node can handle: state it with --node-rate")
 	drainedVoters := filter(s.Nodes, func(n *model.Node) bool {
 		return n.Change == model.Drained && !n.Leaves && slices.Contains(s.from.Leader.Voters, n.Info.Server)
@@ -168,8 +176,13 @@ func (s *simulation) notes(v *spec.PlanView, r *spec.PlanRequest) (notes []strin
 	staying := filter(s.Nodes, func(n *model.Node) bool { return n.IsUp() && !n.Leaves && !n.Info.Server.IsZero() })
 	note(len(r.Leave) > 0 && len(staying) < 3,
 		"fewer than three coordinators remain, so one failure can stop the cluster: add a node")
-	note(len(s.Workers) > 0 && len(r.Lose) > 0 && r.Workers == "",
-		"only nodes are lost in this plan: to lose workers, add --workers TYPE")
+	lost := namesIn(r.Lose)
+	for _, w := range s.Workers {
+		if r.Workers == "" && w.IsUp() && lost[w.Member.Node] {
+			notes = append(notes, fmt.Sprintf("worker %s of %s outlives the node of that name: to lose both, write "+
+				"name=%[1]s", w.Member.Node, w.WorksOn))
+		}
+	}
 	note(s.State.Paused(), "rebalancing is paused, and stays paused in this plan")
 	note(s.Deferred, "sharding.copy_budget defers some moves, so balancing may continue for longer than shown")
 	note(s.Unsettled, "shards were still moving when the simulation ended, so more will be copied than shown")

@@ -212,6 +212,7 @@ func TestBadStrategiesAreReported(t *testing.T) {
 		r.Plan.Moves = []pluginapi.Move{{Shard: 0, Target: (in.OwnerOf(0) + 1) % 3}}
 	})
 	assert.Len(t, oscillating.Notes, 1)
+	assert.Equal(t, "unknown unjudged", outcome(oscillating))
 }
 
 func TestFewestNodes(t *testing.T) {

@@ -119,8 +119,8 @@ func (f *findings) add(verdict, kind, format string, args ...any) {
 
 func isUnsafe(f spec.PlanFinding) bool { return f.Verdict == spec.PlanUnsafe }
 
-// judge fills in the findings and the verdict.
-func (s *simulation) judge(v *spec.PlanView) {
+// judge fills in the findings and the verdict. more are further findings, which matter only with a quorum.
+func (s *simulation) judge(v *spec.PlanView, more ...spec.PlanFinding) {
 	f := findings(v.Findings)
 	for _, a := range s.Refusals {
 		f.add(spec.PlanUnsafe, "refused", "the cluster would refuse this: %s", a.Err)
@@ -131,15 +131,16 @@ func (s *simulation) judge(v *spec.PlanView) {
 		}
 		s.judgeNodes(&f, v.NodeRate)
 		s.judgeWorkers(&f)
+		f = append(f, more...)
 	} else {
 		f.add(spec.PlanUnsafe, "quorum", "%d of %s would remain, which is no majority: the whole cluster would stop",
 			v.VotersUp, scheduler.Count(v.Voters, "voter"))
 	}
 	v.Findings, v.Verdict = f, spec.PlanSafe
-	if slices.ContainsFunc(f, isUnsafe) {
-		v.Verdict = spec.PlanUnsafe
-	} else if len(f) > 0 {
-		v.Verdict = spec.PlanDegraded
+	for _, verdict := range []string{spec.PlanDegraded, spec.PlanUnknown, spec.PlanUnsafe} {
+		if slices.ContainsFunc(f, func(found spec.PlanFinding) bool { return found.Verdict == verdict }) {
+			v.Verdict = verdict
+		}
 	}
 }
 

@@ -61,7 +61,7 @@ func OfWorkers(err error, t sharding.TypeName) error {
 }
 
 // explainSelection adapts an error of Select if workers were meant.
-func (s *simulation) explainSelection(err error, terms []string, workers sharding.TypeName) error {
+func (s *simulation) explainSelection(err error, terms []string, workers sharding.TypeName, alsoWorkers bool) error {
 	if workers != "" {
 		return OfWorkers(err, workers)
 	}
@@ -69,10 +69,12 @@ func (s *simulation) explainSelection(err error, terms []string, workers shardin
 	if !is || p.Kind != problem.UnknownNode {
 		return err
 	}
+	if alsoWorkers && len(s.Workers) > 0 {
+		p.Detail = strings.Replace(p.Detail, "no running node", "no running node or worker", 1)
+	}
 	for _, w := range s.Workers {
-		if slices.Contains(terms, string(w.Member.Node)) {
-			p.Hint = fmt.Sprintf("%s is a worker: add --workers %s to a plan, or --type %[2]s to a drain",
-				w.Member.Node, w.WorksOn)
+		if !alsoWorkers && slices.Contains(terms, string(w.Member.Node)) {
+			p.Hint = fmt.Sprintf("%s is a worker: drain it with --type %s", w.Member.Node, w.WorksOn)
 		}
 	}
 	return p

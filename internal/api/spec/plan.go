@@ -43,12 +43,12 @@ type PlanStateView struct {
 }
 
 // PlanRequest lists changes that happen at once. Each entry of Lose, Drain and Leave is a list of node names separated
-// by commas, or a selector.
+// by commas, or a selector. Lose and Drain also select workers: by a selector, or by a name that no node has.
 type PlanRequest struct {
 	Lose  []string `json:"lose,omitempty"`
 	Drain []string `json:"drain,omitempty"`
 	Leave []string `json:"leave,omitempty"` // they drain, and give up their votes
-	// Workers is a worker type. Lose, Drain and Add then concern its workers, and not nodes.
+	// Workers is a worker type. Lose, Drain and Add then concern only its workers.
 	Workers sharding.TypeName `json:"workers,omitempty"`
 	// DrainType restricts Drain to one type. For a worker type it is the same as Workers.
 	DrainType  sharding.TypeName `json:"drainType,omitempty"`
@@ -114,12 +114,13 @@ func (r *PlanRequest) Check(Types) error {
 const (
 	PlanSafe     = "safe"
 	PlanDegraded = "degraded" // all shards take writes, but with less redundancy, a broken rule or a finding
+	PlanUnknown  = "unknown"  // nothing unsafe was found, but something could not be judged
 	PlanUnsafe   = "unsafe"
 )
 
 // PlanView is the reply to POST /cluster/plan.
 type PlanView struct {
-	Verdict  string        `json:"verdict" oneOf:"safe,degraded,unsafe"`
+	Verdict  string        `json:"verdict" oneOf:"safe,degraded,unknown,unsafe"`
 	Findings []PlanFinding `json:"findings"` // the reasons for the verdict
 	Notes    []string      `json:"notes"`    // what limits the accuracy of the plan
 
@@ -141,8 +142,8 @@ type PlanView struct {
 
 // PlanFinding is one reason why a change is not safe.
 type PlanFinding struct {
-	Kind    string `json:"kind" oneOf:"refused,quorum,down,blocked,stuck,disk,overload,strategy,replicas,zones,rule"`
-	Verdict string `json:"verdict" oneOf:"degraded,unsafe"`
+	Kind    string `json:"kind" oneOf:"refused,quorum,down,blocked,stuck,disk,overload,strategy,replicas,zones,rule,unjudged"`
+	Verdict string `json:"verdict" oneOf:"degraded,unknown,unsafe"`
 	Message string `json:"message"`
 }
 

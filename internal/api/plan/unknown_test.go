@@ -1,0 +1,133 @@
+package plan
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi/policy"
+)
+
+// edited returns a state after one more entry.
+func edited(t *testing.T, from State, entry func(*metadata.State) protocol.Entry) State {
+	state := coordinator.NewState(coordinator.Mutations{})
+	require.NoError(t, state.Restore(from.Leader.Snapshot))
+	e := entry(state)
+	require.Empty(t, state.Apply(state.Index()+1, 0, &e).Detail)
+	var err error
+	from.Leader.Snapshot, err = state.Snapshot()
+	require.NoError(t, err)
+	return from
+}
+
+func withWorkerChanges(t *testing.T, from State, c protocol.WorkerChanges) State {
+	c.Type = "poller"
+	body := &protocol.UpdateWorkers{Types: []protocol.WorkerChanges{c}}
+	return edited(t, from, func(*metadata.State) protocol.Entry {
+		return protocol.Entry{Kind: protocol.KindUpdateWorkers, UpdateWorkers: body}
+	})
+}
+
+func TestWhatIsNotJudgedIsNotSafe(t *testing.T) {
+	silent, idle := pairs.state(t), pairs.state(t)
+	silent.Leader.Members[3].Report = nil
+	clear(idle.Leader.Loads["kv"])
+
+	newcomer := withWorkers(t, 6, 10, 100)
+	who := newcomer.Leader.Members[len(newcomer.Leader.Members)-1].Member
+	who.Node, who.Incarnation[0] = "anywhere", ^who.Incarnation[0]
+	newcomer = withWorkerChanges(t, newcomer, protocol.WorkerChanges{Joined: []protocol.JoinedWorker{{Member: who}}})
+	newcomer.Leader.Members = append(newcomer.Leader.Members,
+		coordinator.CapturedMember{Member: who, Report: &protocol.NodeLoad{}})
+
+	failed := protocol.WorkerChanges{Failed: []protocol.ShardEpoch{{Shard: 3, Epoch: 1}}}
+	failing := withWorkerChanges(t, withWorkers(t, 6, 10, 100), failed)
+	for name, c := range map[string]struct {
+		state   State
+		request request
+		want    string
+	}{
+		"no node rate":            {pairs.state(t), request{LoadFactor: 10}, "unknown unjudged"},
+		"less load":               {pairs.state(t), request{LoadFactor: 0.5}, "safe"},
+		"no traffic":              {idle, request{LoadFactor: 10, NodeRate: 100}, "unknown unjudged"},
+		"a silent node":           {silent, lose("n4"), "unknown unjudged"},
+		"unsafe in any case":      {silent, lose("n0,n1"), "unsafe quorum"},
+		"no limit of workers":     {withWorkers(t, 6, 10, 100), request{LoadFactor: 2, NodeRate: 1e6}, "unknown unjudged"},
+		"a worker has no zone":    {newcomer, request{Lose: []string{"zone=z0"}, Workers: "poller"}, "unknown unjudged"},
+		"and no zone is lost":     {newcomer, request{Lose: []string{"name=n0"}, Workers: "poller"}, "safe"},
+		"a shard has just failed": {failing, request{}, "unknown unjudged"},
+	} {
+		v, err := Run(t.Context(), c.state, c.request, newTrial(t))
+		require.NoError(t, err, name)
+		assert.Equal(t, c.want, outcome(v), "%s: %v", name, v.Findings)
+	}
+}
+
+// Each of six workers has a cost of 100.
+func TestWorkersAreJudgedByTheLimitsOfTheirPolicy(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit             policy.Limit
+		request           request
+		named, unreported bool
+		want              string
+	}{
+		"within":         {request: request{LoadFactor: 1.2}, want: "safe"},
+		"above":          {request: request{LoadFactor: 10}, want: "unsafe overload"},
+		"names within":   {request: request{LoadFactor: 1.2}, named: true, want: "safe"},
+		"names above":    {request: request{LoadFactor: 10}, named: true, want: "unsafe overload"},
+		"a small loss":   {request: lose("n0"), want: "safe"},
+		"a large loss":   {request: lose("n0,n1"), want: "unsafe overload"},
+		"a hard limit":   {limit: policy.Limit{Hard: true}, request: lose("n0,n1"), want: "unsafe down"},
+		"only shards":    {limit: policy.Limit{Of: policy.Shards}, request: request{LoadFactor: 2}, want: "unknown unjudged"},
+		"values lacking": {request: lose("n0"), unreported: true, want: "unknown unjudged"},
+	} {
+		state := edited(t, withFleet(t, 6, 10, 100, c.named), func(s *metadata.State) protocol.Entry {
+			active, _ := s.Strategy("poller")
+			body := &protocol.SetStrategy{Type: "poller", Spec: mine, Expect: active.Seq}
+			return protocol.Entry{Kind: protocol.KindSetStrategy, SetStrategy: body}
+		})
+		if c.unreported {
+			state.Leader.Members[len(state.Leader.Members)-1].Report.Metrics = nil
+		}
+		c.limit.Most, c.request.Workers = policy.Each(130), "poller"
+		if c.limit.Of == "" {
+			c.limit.Of = "cost"
+		}
+		p := policy.Policy{Balance: []policy.Load{{Of: "cost"}}, Limit: []policy.Limit{c.limit}}
+		v, err := Run(t.Context(), state, c.request, withPolicy{newTrial(t), t, p})
+		require.NoError(t, err, name)
+		assert.Equal(t, c.want, outcome(v), "%s: %v", name, v.Findings)
+	}
+}
+
+func TestPlansCoverWorkersWithoutAFlag(t *testing.T) {
+	for name, c := range map[string]struct {
+		named       bool
+		request     request
+		want, after string
+	}{
+		"a zone":            {false, lose("zone=z2"), "degraded zones", "{4 15 15}"},
+		"a drained zone":    {false, drain("zone=z2"), "degraded zones", "{4 15 15}"},
+		"a node's namesake": {false, lose("name=n4"), "safe", "{5 12 12}"},
+		"the zone of names": {true, lose("zone=z2"), "unsafe zones down", "{4 12 13}"},
+		"names that stay":   {true, drain("zone=z2"), "unsafe zones stuck", "{4 12 13}"},
+	} {
+		v, err := Run(t.Context(), withFleet(t, 6, 10, 100, c.named), c.request, newTrial(t))
+		require.NoError(t, err, name)
+		assert.Equal(t, c.want, outcome(v), "%s: %v", name, v.Findings)
+		assert.Equal(t, c.after, fmt.Sprint(v.Workers[0].After), name)
+	}
+
+	state := withWorkers(t, 7, 6, 100) // there is no node n6
+	v, err := Run(t.Context(), state, lose("n4,n6"), newTrial(t))
+	require.NoError(t, err)
+	assert.Equal(t, "{6 7 7}", fmt.Sprint(v.Workers[0].After))
+	assert.Regexp(t, "worker n4 of poller .*name=n4", v.Notes)
+	_, err = Run(t.Context(), state, lose("n7"), newTrial(t))
+	assert.ErrorContains(t, err, `no running node or worker matches "n7"`)
+}

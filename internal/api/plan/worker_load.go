@@ -1,0 +1,89 @@
+package plan
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+	"github.com/droverhq/drover/strategies"
+)
+
+// Only the limits of a type's policy say how much load a worker can take, so a plan judges its load by those.
+
+// judgeWorkerLoad checks the recovered placement of a worker type. It must be judged if the plan raises its load.
+func (s *simulation) judgeWorkerLoad(f *findings, t sharding.TypeName, trial Trial, raised bool) {
+	in := s.Machine.StrategyInput(t)
+	if in == nil || s.State.Type(t).NumWanted() == 0 {
+		return
+	}
+	limits, err := s.metricLimits(t, in, trial)
+	switch {
+	case err != nil:
+		f.unknown("the load of %s is not judged, because the limits of its strategy cannot be read: %v", t, err)
+	case len(limits) == 0 && raised:
+		f.unknown("the load of %s is not judged, because its strategy has no Limit on a metric", t)
+	}
+	for _, limit := range limits {
+		if n := s.countUnmeasured(t, limit.Of); n > 0 {
+			f.unknown("the limit on %q is not judged, because %s of %s reported no value", limit.Of,
+				scheduler.Count(n, "shard"), t)
+		}
+		used := make([]uint64, len(in.Nodes))
+		for i, v := range in.Load.Metric(limit.Of) {
+			if owner := in.OwnerOf(uint32(i)); owner >= 0 && v != pluginapi.UnknownLoad && limit.Selects(uint32(i)) {
+				used[owner] += uint64(v)
+			}
+		}
+		over := filter(in.Candidates, func(n int) bool { return used[n] > limit.Nodes[n] })
+		if len(over) > 0 {
+			n := slices.MaxFunc(over, func(a, b int) int { return int(used[a]) - int(used[b]) })
+			f.add(spec.PlanUnsafe, "overload", "%s of %s would exceed the limit on %q: %s would have %d, and may have %d",
+				scheduler.Count(len(over), "worker"), t, limit.Of, in.Nodes[n].Name, used[n], limit.Nodes[n])
+		}
+	}
+}
+
+// metricLimits returns the hard and soft limits that the active strategy puts on metrics.
+func (s *simulation) metricLimits(t sharding.TypeName, in *pluginapi.Snapshot, trial Trial) ([]pluginapi.Term, error) {
+	active, _ := s.State.Strategy(t)
+	_, builtin := strategies.NameOf(active.Spec.Digest)
+	loaded, has := trial.(subjects)
+	if builtin || !has || active.Spec.Digest == [32]byte{} {
+		return nil, nil
+	}
+	if _, err := trial.Admit(t, active.Spec); err != nil {
+		return nil, err
+	}
+	terms, err := loaded.Subject(&coordinator.AskStrategy{Type: t, Spec: active.Spec}).Strategy.Terms(s.ctx, in)
+	if terms == nil {
+		return nil, err
+	}
+	return filter(terms.List, func(term pluginapi.Term) bool {
+		return term.Kind == pluginapi.TermLimit && !strings.HasPrefix(term.Of, "#") // as in "#shards"
+	}), err
+}
+
+// countUnmeasured counts the shards for which the workers had reported no value of a metric before the change.
+func (s *simulation) countUnmeasured(t sharding.TypeName, metric string) (n int) {
+	measured := map[sharding.ShardID]bool{}
+	for _, m := range s.from.Leader.Members {
+		for k := 0; m.Report != nil && k < len(m.Report.Metrics); k++ {
+			if of := &m.Report.Metrics[k]; of.Type == t && of.Name == metric {
+				for _, v := range of.Shards {
+					measured[v.Shard] = true
+				}
+			}
+		}
+	}
+	typ := s.State.Type(t)
+	for i := range typ.NumShards() {
+		if typ.Wanted(i) && (!measured[sharding.ShardID(i)] || slices.Contains(s.resized, t)) {
+			n++
+		}
+	}
+	return n
+}
