@@ -1,14 +1,23 @@
 package metrics
 
 import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/droverhq/drover/internal/api/admin"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/fleet"
 	"github.com/droverhq/drover/sharding"
 )
 
-// workerCounts has the counters of worker types. No metric has a series for each worker.
+// maxWorkerSeries is how many workers of a type have a series for one metric.
+const maxWorkerSeries = 100
+
+// workerCounts has the counters of worker types.
 type workerCounts struct {
 	mu     sync.Mutex
 	byType map[sharding.TypeName]workerCount
@@ -60,5 +69,58 @@ func (s scrape) workers(counts *workerCounts) {
 		}
 		s.gauge("drover_workers_unhealthy", float64(v.Unhealthy), string(t))
 		s.gauge("drover_workers_overdue", float64(v.Overdue), string(t))
+		s.gauge("drover_worker_shards", float64(v.Shards), string(t))
+		s.workerFigures(t, v.Workers)
 	}
+}
+
+func (s scrape) workerFigures(t sharding.TypeName, workers []spec.WorkerView) {
+	var v fleet.Figures
+	var leads bool
+	var metrics []string
+	s.Raft.View(func() {
+		v, leads = s.Raft.Machine.WorkerFigures(t)
+		if leads {
+			metrics = s.Raft.Machine.State().Type(t).WorkerSettings().Metrics
+		}
+	})
+	if !leads {
+		return
+	}
+	s.gauge("drover_worker_preparations", float64(v.Preparing), string(t))
+	s.gauge("drover_worker_stuck_preparations", float64(v.Stuck), string(t))
+	s.gauge("drover_worker_quarantined_shards", float64(v.Quarantined), string(t))
+	s.gauge("drover_worker_unmatched_shards", float64(v.UnmatchedByEdit), string(t), "edit")
+	s.gauge("drover_worker_unmatched_shards", float64(v.UnmatchedByLoss), string(t), "loss")
+	s.flag("drover_load_report_failing", v.LosesLoad, string(t))
+	for _, metric := range metrics {
+		if total, known := v.Load[metric]; known {
+			s.gauge("drover_worker_type_load", math.Round(total), string(t), metric)
+		}
+		for _, l := range busiest(workers, metric) {
+			s.gauge("drover_worker_load", float64(l.value), string(t), l.worker, metric)
+		}
+	}
+}
+
+type workerLoad struct {
+	worker string
+	value  uint64
+}
+
+// busiest returns the highest known values of a metric. Processes with the same name count together.
+func busiest(workers []spec.WorkerView, metric string) (loads []workerLoad) {
+	byName := map[string]uint64{}
+	for _, w := range workers {
+		if value, known := w.Metrics[metric]; known {
+			byName[strings.ToValidUTF8(string(w.Name), "\ufffd")] += value // a label that is not UTF-8 panics
+		}
+	}
+	for name, value := range byName {
+		loads = append(loads, workerLoad{name, value})
+	}
+	slices.SortFunc(loads, func(a, b workerLoad) int {
+		return cmp.Or(cmp.Compare(b.value, a.value), cmp.Compare(a.worker, b.worker))
+	})
+	return loads[:min(len(loads), maxWorkerSeries)]
 }

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"github.com/droverhq/drover/internal/placement/fleet"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -14,6 +15,14 @@ func (m *Machine) Unallocated(t sharding.TypeName) int {
 		return r.scheduler.Unallocated()
 	}
 	return 0
+}
+
+// WorkerFigures reports false unless this server leads, and the type is a worker type.
+func (m *Machine) WorkerFigures(t sharding.TypeName) (fleet.Figures, bool) {
+	if f := m.rounds.fleets[t]; f != nil {
+		return f.Figures(m.at), true
+	}
+	return fleet.Figures{}, false
 }
 
 // Loads gives the last report of each node that has made one to this leader. Callers must not change the reports.

@@ -104,6 +104,7 @@ type session struct {
 	reported     int              // how many shards it ran then
 	runningSince sharding.Instant // since when it has run shards, as of that load
 	warning      string           // about that load
+	losesLoad    bool             // that load lacked a declared metric, or usable values of it
 	part         int              // of the retry of the shard that has failed last
 	health       health
 }

@@ -88,11 +88,6 @@ func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workera
 		s.runningSince = now
 	}
 	t, declared := f.t, f.t.WorkerSettings().Metrics
-	for _, name := range slices.Sorted(maps.Keys(c.Load)) {
-		if !slices.Contains(declared, name) {
-			s.warning = fmt.Sprintf("the metric %q is ignored: add it to load.metrics of type %s", name, t.Name())
-		}
-	}
 	report := &protocol.NodeLoad{Entities: new(uint64), Averaged: true}
 	for _, name := range declared {
 		if f.shards.metrics[name] == nil {
@@ -116,6 +111,12 @@ func (f *Fleet) enterLoad(now sharding.Instant, n uint32, s *session, c *workera
 				"see whole numbers: report it in a smaller unit, such as thousandths", name))
 		}
 		report.Metrics = append(report.Metrics, metric)
+	}
+	s.losesLoad = s.warning != ""
+	for _, name := range slices.Sorted(maps.Keys(c.Load)) {
+		if !slices.Contains(declared, name) {
+			s.warning = fmt.Sprintf("the metric %q is ignored: add it to load.metrics of type %s", name, t.Name())
+		}
 	}
 	f.loads.Report(now, 0, s.member, report, 0)
 }

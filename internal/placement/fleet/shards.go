@@ -67,6 +67,8 @@ type failure struct {
 	reason string
 	all    []sharding.NodeID // the workers of the failures in a row, the latest last
 	delay  time.Duration     // of its part, after the backoff
+
+	preparing bool // it did not finish loading, and has not started since
 }
 
 func newShards(n uint32) shards {
@@ -196,6 +198,7 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 	case listed == running && state == protocol.Homed:
 		if since != 0 {
 			s.health.startedAt = now
+			f.setPreparing(i, false)
 		}
 		if !s.health.worked {
 			s.health.worked, s.health.workedAt = true, now
@@ -219,6 +222,7 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 	case state == protocol.Homed && t.Prepares(t.Owner(i)):
 		if now.Sub(since) > f.prepareTimeout() {
 			f.noteFailure(now, s, c, i, "its start took longer than worker.prepare_timeout")
+			f.setPreparing(i, true)
 			f.pending.decide(i, t.Epoch(i), shardTimedOut)
 		}
 	case now.Sub(max(since, f.shards.queued[i])) > f.timeout():
@@ -245,6 +249,14 @@ func (f *Fleet) noteFailure(now sharding.Instant, s *session, c *workerapi.Call,
 	}
 	next.epoch = f.t.Epoch(i)
 	f.shards.failures[i], f.shards.ranAt[i] = next, 0
+}
+
+// setPreparing changes the last failure of a shard, if it has one.
+func (f *Fleet) setPreparing(i uint32, preparing bool) {
+	if last, has := f.shards.failures[i]; has {
+		last.preparing = preparing
+		f.shards.failures[i] = last
+	}
 }
 
 func reasonOfFailure(c *workerapi.Call) string {
