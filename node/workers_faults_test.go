@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/droverhq/drover/internal/api/events"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
@@ -58,5 +59,7 @@ func TestEventsNameAShardThatKillsItsWorkers(t *testing.T) {
 		bubble.Sleep(80 * time.Second)
 		a.awaitEvent(t, events.ShardsFailed, "1 shard of poller failed: 7. A shard is in quarantine")
 		a.awaitPollers(t, numShards-1)
+		a.awaitSamples(t, `drover_worker_quarantined_shards{type="poller"} 1`)
+		assert.NotEqual(t, spec.PlanSafe, operate(t, a, spec.Plan, spec.PlanRequest{}).Verdict)
 	})
 }

@@ -265,7 +265,7 @@ func testOperatingWorkers(t *testing.T) {
 		} {
 			assert.Contains(t, page, line+"\n")
 		}
-		assert.NotRegexp(t, `"w[12]"|drover_type_hosts{type="poller"}`, page)
+		assert.NotRegexp(t, `"w2"|(?m:^drover_(?:[^w]|workers).*"w1")|drover_type_hosts{type="poller"}`, page)
 	})
 	bubble.Step(t, "audit", func(t *testing.T) {
 		b.awaitEvent(t, events.Audited, ".*shard.pin for poller: ok")

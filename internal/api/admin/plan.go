@@ -15,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/fleet"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/internal/strategy/swap"
@@ -178,9 +179,12 @@ func (a *planAPI) serveState(ctx context.Context, _ transport.Peer, _ []byte) ([
 	modules := a.strategies.Registry()
 	for _, s := range all {
 		entry, _ := a.cfg.Type(string(s.Type))
+		var shards fleet.Figures
+		a.raft.View(func() { shards, _ = a.raft.Machine.WorkerFigures(s.Type) })
 		state.Types[s.Type] = plan.TypeChecks{
 			Trust: modules.Policy(s.Type), Shadow: s.Shadow.Findings(), Volatile: isVolatile(a.cfg, a.kinds, s.Type),
 			Entity: entry.Entity, Metrics: entry.Load.Metrics,
+			Failing: shards.Failing + shards.Stuck + shards.Quarantined,
 		}
 		for _, used := range []protocol.StrategySpec{s.Spec, s.Previous, cmp.Or(s.Shadow, &swap.Shadow{}).Spec} {
 			state.Signatures = append(state.Signatures, modules.Store().Signatures(used.Digest)...)

@@ -137,7 +137,9 @@ func (z *sizing) simulate(from State, r *spec.PlanRequest) (s *simulation, obsta
 	}
 	v, last := spec.PlanView{Quorum: true, NodeRate: z.nodeRate}, s.inspect(recovered)
 	for _, t := range s.State.Types() {
-		v.Types = append(v.Types, spec.PlanTypeView{Type: t, Recovered: *last[t]})
+		if !s.Types[t].Workers { // no number of nodes would help it
+			v.Types = append(v.Types, spec.PlanTypeView{Type: t, Recovered: *last[t]})
+		}
 	}
 	s.judge(&v)
 	if k := slices.IndexFunc(v.Findings, isUnsafe); k >= 0 {

@@ -41,6 +41,8 @@ type TypeChecks struct {
 	// Entity and Metrics are from the leader's file. Entity is empty if that is unknown.
 	Entity  string   `cbor:"3,keyasint,omitempty"`
 	Metrics []string `cbor:"4,keyasint,omitempty"`
+	// Failing counts the shards that real workers fail to run or prepare, unlike simulated ones.
+	Failing int `cbor:"5,keyasint,omitempty"`
 }
 
 // Encode returns the number of the format, followed by compressed CBOR.

@@ -5,9 +5,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/selector"
-	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
-	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/simulator/model"
 )
 
@@ -18,15 +16,16 @@ func (f *findings) unknown(format string, args ...any) {
 
 // checkFigures reports what the state lacks to judge a request. It must precede the change.
 func (s *simulation) checkFigures(f *findings, r *spec.PlanRequest, nodeRate float64) {
-	if slices.ContainsFunc(s.Nodes, func(n *model.Node) bool { return n.IsUp() && n.Report == nil }) && r.Workers == "" {
+	isSilent := func(n *model.Node) bool { return n.IsUp() && n.Report == nil }
+	if r.Workers == "" && slices.ContainsFunc(s.Nodes, isSilent) {
 		f.unknown("some nodes have not reported to this leader yet, so their load and disks are not judged: " +
 			"plan again in a moment")
 	}
 	onNodes := false
 	for _, name := range s.State.Types() {
 		onNodes = onNodes || !s.Types[name].Workers
-		if n := countFailing(s.State.Type(name)); n > 0 {
-			f.unknown("%s of %s failed on the last worker, and may not start on another: see drover shard explain",
+		if n := s.from.Types[name].Failing; n > 0 {
+			f.unknown("%s of %s failed lately, and may not start as the plan assumes: see drover cluster events",
 				scheduler.Count(n, "shard"), name)
 		}
 	}
@@ -38,17 +37,6 @@ func (s *simulation) checkFigures(f *findings, r *spec.PlanRequest, nodeRate flo
 		f.unknown("the load of the nodes is not judged, because they are too idle to estimate how much traffic one " +
 			"can handle: state it with --node-rate")
 	}
-}
-
-// countFailing counts the shards that have no worker because they have failed. Simulated workers would start them.
-func countFailing(t *metadata.Type) (n int) {
-	for i := uint32(0); t.HasWorkers() && i < t.NumShards(); i++ {
-		failed := t.LastCause(i) == protocol.CauseFailed || t.LastCause(i) == protocol.CauseTimeout
-		if t.Owner(i) == 0 && t.Wanted(i) && (failed || t.Reason(i) == metadata.ReasonQuarantined) {
-			n++
-		}
-	}
-	return n
 }
 
 // checkZones reports the survivors that state no zone, and would be lost if they were in one that is.

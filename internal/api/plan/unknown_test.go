@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi/policy"
+	"github.com/droverhq/drover/sharding"
 )
 
 // edited returns a state after one more entry.
@@ -25,14 +26,6 @@ func edited(t *testing.T, from State, entry func(*metadata.State) protocol.Entry
 	return from
 }
 
-func withWorkerChanges(t *testing.T, from State, c protocol.WorkerChanges) State {
-	c.Type = "poller"
-	body := &protocol.UpdateWorkers{Types: []protocol.WorkerChanges{c}}
-	return edited(t, from, func(*metadata.State) protocol.Entry {
-		return protocol.Entry{Kind: protocol.KindUpdateWorkers, UpdateWorkers: body}
-	})
-}
-
 func TestWhatIsNotJudgedIsNotSafe(t *testing.T) {
 	silent, idle := pairs.state(t), pairs.state(t)
 	silent.Leader.Members[3].Report = nil
@@ -41,24 +34,31 @@ func TestWhatIsNotJudgedIsNotSafe(t *testing.T) {
 	newcomer := withWorkers(t, 6, 10, 100)
 	who := newcomer.Leader.Members[len(newcomer.Leader.Members)-1].Member
 	who.Node, who.Incarnation[0] = "anywhere", ^who.Incarnation[0]
-	newcomer = withWorkerChanges(t, newcomer, protocol.WorkerChanges{Joined: []protocol.JoinedWorker{{Member: who}}})
+	newcomer = edited(t, newcomer, func(*metadata.State) protocol.Entry {
+		joined := []protocol.WorkerChanges{{Type: "poller", Joined: []protocol.JoinedWorker{{Member: who}}}}
+		return protocol.Entry{Kind: protocol.KindUpdateWorkers, UpdateWorkers: &protocol.UpdateWorkers{Types: joined}}
+	})
 	newcomer.Leader.Members = append(newcomer.Leader.Members,
 		coordinator.CapturedMember{Member: who, Report: &protocol.NodeLoad{}})
 
-	failed := protocol.WorkerChanges{Failed: []protocol.ShardEpoch{{Shard: 3, Epoch: 1}}}
-	failing := withWorkerChanges(t, withWorkers(t, 6, 10, 100), failed)
+	failing := withWorkers(t, 6, 10, 100)
+	failing.Types = map[sharding.TypeName]TypeChecks{"poller": {Failing: 1}}
 	for name, c := range map[string]struct {
 		state   State
 		request request
 		want    string
 	}{
-		"no node rate":            {pairs.state(t), request{LoadFactor: 10}, "unknown unjudged"},
-		"less load":               {pairs.state(t), request{LoadFactor: 0.5}, "safe"},
-		"no traffic":              {idle, request{LoadFactor: 10, NodeRate: 100}, "unknown unjudged"},
-		"a silent node":           {silent, lose("n4"), "unknown unjudged"},
-		"unsafe in any case":      {silent, lose("n0,n1"), "unsafe quorum"},
-		"no limit of workers":     {withWorkers(t, 6, 10, 100), request{LoadFactor: 2, NodeRate: 1e6}, "unknown unjudged"},
-		"a worker has no zone":    {newcomer, request{Lose: []string{"zone=z0"}, Workers: "poller"}, "unknown unjudged"},
+		"no node rate":       {pairs.state(t), request{LoadFactor: 10}, "unknown unjudged"},
+		"less load":          {pairs.state(t), request{LoadFactor: 0.5}, "safe"},
+		"no traffic":         {idle, request{LoadFactor: 10, NodeRate: 100}, "unknown unjudged"},
+		"a silent node":      {silent, lose("n4"), "unknown unjudged"},
+		"unsafe in any case": {silent, lose("n0,n1"), "unsafe quorum"},
+		"no limit of workers": {
+			withWorkers(t, 6, 10, 100), request{LoadFactor: 2, NodeRate: 1e6}, "unknown unjudged",
+		},
+		"a worker has no zone": {
+			newcomer, request{Lose: []string{"zone=z0"}, Workers: "poller"}, "unknown unjudged",
+		},
 		"and no zone is lost":     {newcomer, request{Lose: []string{"name=n0"}, Workers: "poller"}, "safe"},
 		"a shard has just failed": {failing, request{}, "unknown unjudged"},
 	} {
@@ -76,14 +76,16 @@ func TestWorkersAreJudgedByTheLimitsOfTheirPolicy(t *testing.T) {
 		named, unreported bool
 		want              string
 	}{
-		"within":         {request: request{LoadFactor: 1.2}, want: "safe"},
-		"above":          {request: request{LoadFactor: 10}, want: "unsafe overload"},
-		"names within":   {request: request{LoadFactor: 1.2}, named: true, want: "safe"},
-		"names above":    {request: request{LoadFactor: 10}, named: true, want: "unsafe overload"},
-		"a small loss":   {request: lose("n0"), want: "safe"},
-		"a large loss":   {request: lose("n0,n1"), want: "unsafe overload"},
-		"a hard limit":   {limit: policy.Limit{Hard: true}, request: lose("n0,n1"), want: "unsafe down"},
-		"only shards":    {limit: policy.Limit{Of: policy.Shards}, request: request{LoadFactor: 2}, want: "unknown unjudged"},
+		"within":       {request: request{LoadFactor: 1.2}, want: "safe"},
+		"above":        {request: request{LoadFactor: 10}, want: "unsafe overload"},
+		"names within": {request: request{LoadFactor: 1.2}, named: true, want: "safe"},
+		"names above":  {request: request{LoadFactor: 10}, named: true, want: "unsafe overload"},
+		"a small loss": {request: lose("n0"), want: "safe"},
+		"a large loss": {request: lose("n0,n1"), want: "unsafe overload"},
+		"a hard limit": {limit: policy.Limit{Hard: true}, request: lose("n0,n1"), want: "unsafe down"},
+		"only shards": {
+			limit: policy.Limit{Of: policy.Shards}, request: request{LoadFactor: 2}, want: "unknown unjudged",
+		},
 		"values lacking": {request: lose("n0"), unreported: true, want: "unknown unjudged"},
 	} {
 		state := edited(t, withFleet(t, 6, 10, 100, c.named), func(s *metadata.State) protocol.Entry {
@@ -130,4 +132,19 @@ func TestPlansCoverWorkersWithoutAFlag(t *testing.T) {
 	assert.Regexp(t, "worker n4 of poller .*name=n4", v.Notes)
 	_, err = Run(t.Context(), state, lose("n7"), newTrial(t))
 	assert.ErrorContains(t, err, `no running node or worker matches "n7"`)
+}
+
+func TestShardsThatNeverHadAWorkerAreDown(t *testing.T) {
+	unmatched := edited(t, withFleet(t, 6, 10, 100, true), func(*metadata.State) protocol.Entry {
+		e := &protocol.EditNames{Type: "poller", Put: []protocol.NamedShard{{Name: "new", Require: "zone=z9"}}}
+		return protocol.Entry{Kind: protocol.KindEditNames, EditNames: e}
+	})
+	for down, state := range map[int]State{1: unmatched, 10: withWorkers(t, 0, 10, 10)} {
+		v, err := Run(t.Context(), state, request{FewestNodes: true}, newTrial(t))
+		require.NoError(t, err)
+		assert.Equal(t, "unsafe down", outcome(v))
+		assert.Equal(t, down, v.Types[1].Now.Down.Count)
+		assert.Equal(t, down, v.Types[1].Recovered.Down.Count)
+		assert.Positive(t, v.Fewest.Nodes, v.Fewest.Reason)
+	}
 }

@@ -44,7 +44,7 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 	}
 	var holders []*model.Node
 	hasWorker := s.classCheck()
-	for t, r := range s.Shards {
+	for t, r := range s.allShards {
 		v, sh, named := views[t.Name], t.Shard(r.Shard), s.NamedType(t.Name)
 		holders = s.Holders(holders[:0], r)
 		switch {
@@ -79,6 +79,20 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 		}
 	}
 	return views
+}
+
+// allShards is Shards, and also yields those of worker types that have never had an owner.
+func (s *simulation) allShards(yield func(*model.Type, *protocol.ShardRecord) bool) {
+	var r protocol.ShardRecord
+	for _, name := range s.State.Types() {
+		count, _ := s.State.NumShards(name)
+		for i := range sharding.ShardID(count) {
+			r, _ = s.State.Shard(name, i)
+			if t := s.Types[name]; (r.Epoch != 0 || t.Workers) && !yield(t, &r) {
+				return
+			}
+		}
+	}
 }
 
 // classCheck returns a function that reports whether the rule of a shard's name, if any, permits a worker that may get

@@ -41,7 +41,8 @@ func (s *simulation) judgeWorkerLoad(f *findings, t sharding.TypeName, trial Tri
 		over := filter(in.Candidates, func(n int) bool { return used[n] > limit.Nodes[n] })
 		if len(over) > 0 {
 			n := slices.MaxFunc(over, func(a, b int) int { return int(used[a]) - int(used[b]) })
-			f.add(spec.PlanUnsafe, "overload", "%s of %s would exceed the limit on %q: %s would have %d, and may have %d",
+			f.add(spec.PlanUnsafe, "overload",
+				"%s of %s would exceed the limit on %q: %s would have %d, and may have %d",
 				scheduler.Count(len(over), "worker"), t, limit.Of, in.Nodes[n].Name, used[n], limit.Nodes[n])
 		}
 	}
