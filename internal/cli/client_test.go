@@ -366,13 +366,14 @@ func TestDrainWaitsForRoutees(t *testing.T) {
 func TestExplanationOfAShardWithoutAHome(t *testing.T) {
 	var b bytes.Buffer
 	require.NoError(t, printExplanation(&b, spec.ExplainView{Type: "counter", Shard: 3, State: "unassigned",
-		Pinned: "b"}))
+		Pinned: "b"}, false))
 	assert.Equal(t, "counter 3: without an owner (unassigned), epoch 0\n  pinned to  b\n", b.String())
 }
 
 func TestExplanationNamesTheSource(t *testing.T) {
 	var b strings.Builder
-	require.NoError(t, printExplanation(&b, spec.ExplainView{Node: "a", Cause: protocol.CauseStore, Source: "return"}))
+	v := spec.ExplainView{Node: "a", Cause: protocol.CauseStore, Source: "return"}
+	require.NoError(t, printExplanation(&b, v, false))
 	assert.Regexp(t, `(?m)^  source +return$`, b.String())
 }
 
@@ -387,7 +388,7 @@ func TestExplanationSaysNothingTwice(t *testing.T) {
 		"cause operator: an operator moved or pinned it": {Cause: protocol.CauseOperator, Source: "operator"},
 	} {
 		var b strings.Builder
-		require.NoError(t, printExplanation(&b, v))
+		require.NoError(t, printExplanation(&b, v, false))
 		_, rows, _ := strings.Cut(b.String(), "\n")
 		assert.Equal(t, want+" decided by Drover itself", strings.Join(strings.Fields(rows), " "))
 	}
@@ -399,7 +400,7 @@ func TestExplainedCause(t *testing.T) {
 		"had no owner", protocol.CauseRebalance: "rebalance"} {
 		var b strings.Builder
 		require.NoError(t, printExplanation(&b, spec.ExplainView{Type: "counter", Node: "a", State: "homed",
-			Cause: cause}))
+			Cause: cause}, false))
 		require.Regexp(t, `(?m)^  cause +`+want+`$`, b.String())
 	}
 }

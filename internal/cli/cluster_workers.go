@@ -80,8 +80,8 @@ func printWorkers(out io.Writer, v spec.WorkersView) (err error) {
 		}
 		fmt.Fprintln(out)
 		err = errors.Join(err, command.Table(out, func(row func(...string)) {
-			row("NAME", "STATE", "SHARDS", "STARTING", "STOPPING", "PREPARING", "LAST CALL", "ADDRESS", "ZONE", "TAGS",
-				"METRICS", "NOTE")
+			row("WORKER", "STATE", "SHARDS", "STARTING", "STOPPING", "PREPARING", "LAST CALL", "ADDRESS", "ZONE",
+				"TAGS", "METRICS", "NOTE")
 			for _, w := range t.Workers {
 				ago := (time.Duration(w.LastCallMS) * time.Millisecond).Round(100 * time.Millisecond)
 				row(string(w.Name), top.WorkerState(w), strconv.Itoa(w.Shards), strconv.Itoa(w.Starting),

@@ -98,3 +98,13 @@ func TestWhichWorkersHaveProblems(t *testing.T) {
 		assert.False(t, isUntroubled(w), "%+v", w)
 	}
 }
+
+func TestExplanationOfAWorkersShardUsesItsTerms(t *testing.T) {
+	for cause := range causeTexts {
+		var b strings.Builder
+		v := spec.ExplainView{Type: "poller", Node: "w1", State: "homed", Cause: cause, Source: "fencing", Pass: 7}
+		require.NoError(t, printExplanation(&b, v, true))
+		assert.Contains(t, b.String(), "on worker w1, allocated")
+		assert.NotRegexp(t, `node|homed|pass|fencing`, b.String())
+	}
+}

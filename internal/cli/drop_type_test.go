@@ -22,7 +22,7 @@ func TestDryRunOfADropNamesEveryDisk(t *testing.T) {
 func TestExplanationOfARemovedType(t *testing.T) {
 	var out strings.Builder
 	v := spec.ExplainView{Type: "cart", Node: "b", State: "waiting", Unhosted: true}
-	require.NoError(t, printExplanation(&out, v))
+	require.NoError(t, printExplanation(&out, v, false))
 	assert.Contains(t, out.String(), "node b has its state, but no longer hosts the type")
 	assert.NotContains(t, out.String(), "start it again")
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -79,7 +80,7 @@ func shardArg(cmd *cobra.Command, c *client.Client, args []string) (shard shardR
 func newShardExplainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain TYPE SHARD",
-		Short: "Explain why a shard is on its current node",
+		Short: "Explain why a shard is on its current node or worker",
 		Example: "  drover shard explain counter 42\n  drover shard explain order --entity ada:17\n" +
 			"  drover shard explain camera gate-3",
 		Args: command.Wants("TYPE", "SHARD"),
@@ -99,7 +100,7 @@ func newShardExplainCommand() *cobra.Command {
 		if *asJSON {
 			return command.WriteJSON(cmd.OutOrStdout(), v)
 		}
-		return printExplanation(cmd.OutOrStdout(), v)
+		return printExplanation(cmd.OutOrStdout(), v, isWorkerType(cmd.Context(), c, v.Type))
 	})
 }
 
@@ -127,9 +128,9 @@ var causeTexts = map[protocol.Cause]string{
 }
 
 // describeCause returns the cause with its meaning. The source and the reason are empty if they would repeat it.
-func describeCause(v spec.ExplainView) (cause, source, reason string) {
-	cause, text := string(v.Cause), causeTexts[v.Cause]
-	if v.Source != cause {
+func describeCause(v spec.ExplainView, owner string) (cause, source, reason string) {
+	cause, text := string(v.Cause), strings.Replace(causeTexts[v.Cause], "node", owner, 1)
+	if v.Source != cause && v.Source != "fencing" { // that only means that it has lost its owner, as the cause says
 		source = v.Source
 	}
 	if v.Reason != text {
@@ -141,9 +142,20 @@ func describeCause(v spec.ExplainView) (cause, source, reason string) {
 	return cause, source, reason
 }
 
-func printExplanation(w io.Writer, v spec.ExplainView) error {
-	v.State = cmp.Or(v.Status, v.State)
-	where := "on " + string(v.Node) + ", " + v.State
+// stateText returns the state of a shard in the manual's words.
+func stateText(state string) string {
+	if state == protocol.Homed.String() {
+		return "allocated"
+	}
+	return state
+}
+
+func printExplanation(w io.Writer, v spec.ExplainView, ofWorkers bool) error {
+	v.State = cmp.Or(v.Status, stateText(v.State))
+	owner, where := "node", fmt.Sprintf("on %s, %s", v.Node, v.State)
+	if ofWorkers {
+		owner, where = "worker", fmt.Sprintf("on worker %s, %s", v.Node, v.State)
+	}
 	switch {
 	case v.Node == "":
 		where = "without an owner (" + v.State + ")"
@@ -159,20 +171,20 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 	}
 	fmt.Fprintln(w, client.Printable(fmt.Sprintf("%s: %s, epoch %d", refOf(v), where, v.Epoch)))
 	return command.Table(w, func(row func(...string)) {
-		decided, pass := command.ShortDigest(v.Digest), ""
+		decided, index := command.ShortDigest(v.Digest), ""
 		switch {
 		case decided == "" && v.Cause != "":
 			decided = "Drover itself"
 		case v.Strategy != "" && v.Strategy != v.Digest:
 			decided = fmt.Sprintf("%s (%s)", v.Strategy, decided)
 		}
-		cause, source, reason := describeCause(v)
+		cause, source, reason := describeCause(v, owner)
 		if v.Pass != 0 {
-			pass = strconv.FormatUint(v.Pass, 10)
+			index = strconv.FormatUint(v.Pass, 10)
 		}
 		least, follows, failure := "", "", ""
 		if v.FailedOn != "" {
-			failure = fmt.Sprintf("on %s: %s", v.FailedOn, v.Failure)
+			failure = fmt.Sprintf("on worker %s: %s", v.FailedOn, v.Failure)
 		}
 		if v.Follows != nil {
 			follows = fmt.Sprintf("%s %d", v.Follows.Type, v.Follows.Shard)
@@ -183,9 +195,10 @@ func printExplanation(w io.Writer, v spec.ExplainView) error {
 		for _, line := range [][2]string{
 			{"require", v.Require}, {"standby", joinNodes(v.Standbys)}, {"minimum", least},
 			{"pinned to", string(v.Pinned)}, {"cause", cause}, {"source", source}, {"reason", reason},
-			{"decided by", decided}, {"verdict", v.Verdict}, {"pass", pass}, {"record", command.ShortDigest(v.Record)},
-			{"last plan", v.LastRebalance}, {"deferred", v.Deferred}, {"blocked", v.Blocked},
-			{"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart}, {"last failure", failure},
+			{"decided by", decided}, {"verdict", v.Verdict}, {"log index", index},
+			{"record", command.ShortDigest(v.Record)}, {"last plan", v.LastRebalance}, {"deferred", v.Deferred},
+			{"blocked", v.Blocked}, {"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart},
+			{"last failure", failure},
 		} {
 			if line[1] != "" {
 				row("  "+line[0], line[1])
@@ -243,7 +256,7 @@ that later starts with it is rejected, and its data is not used.`,
 			return "", err
 		}
 		if v.State != protocol.Waiting.String() {
-			return "", command.UsageError(fmt.Errorf("%s is %s: it needs no recovery", shard, v.State),
+			return "", command.UsageError(fmt.Errorf("%s is %s: it needs no recovery", shard, stateText(v.State)),
 				"drover cluster shards --list shows which shards wait")
 		}
 		if !*accept {

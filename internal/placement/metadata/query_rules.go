@@ -164,6 +164,10 @@ func (t *Type) Violation(i uint32) string {
 		}
 	}
 	var texts []string
+	noun := "node"
+	if t.HasWorkers() {
+		noun = "worker"
+	}
 	for _, slot := range holders {
 		n := t.Node(slot)
 		if !n.Forbidden {
@@ -174,10 +178,10 @@ func (t *Type) Violation(i uint32) string {
 			ruled = t.rules.ColocateWith
 		}
 		if !n.Drains && (slot != t.owner[i] || !t.Inherited(i)) {
-			next = fmt.Sprintf("it stays until you correct the node's labels, drain it, or confirm the rule with "+
-				"drover cluster set type.%s.require", ruled)
+			next = fmt.Sprintf("it stays until you correct the %s's labels, drain it, or confirm the rule with "+
+				"drover cluster set type.%s.require", noun, ruled)
 		}
-		texts = append(texts, fmt.Sprintf("node %s has it and does not match require = %q: %s", n.Member.Node,
+		texts = append(texts, fmt.Sprintf("%s %s has it and does not match require = %q: %s", noun, n.Member.Node,
 			t.rules.require(), next))
 	}
 	if t.belowCount(t.parsed, i, i+1) > 0 {

@@ -72,7 +72,7 @@ func (e *evacuator) evacuateNode(owner *metadata.Node) bool {
 		body := &protocol.FenceShards{Type: v.Name(), Shards: fence, Cause: protocol.CauseHealth}
 		e.moves.submit(&protocol.Entry{Kind: protocol.KindFenceShards, FenceShards: body}, func(Result) {})
 	case len(b.admitted) > 0:
-		why := fmt.Sprintf("node %s is unhealthy: %s", owner.Member.Node, Messages(owner.Conditions))
+		why := fmt.Sprintf("%s %s is unhealthy: %s", v.ownerNoun(), owner.Member.Node, Messages(owner.Conditions))
 		e.start(v.decision(Evacuation, why), b.admitted)
 	case len(b.open) > 0:
 		e.nextCall = v.Now().Add(evacuationCallEvery)

@@ -46,8 +46,8 @@ func (s *Scheduler) Explain(i uint32) string {
 	case ruled != "":
 		return ruled
 	case unallocated && s.view.Now() < s.allocator.pending[i].backoff && s.rules.of(i) != "":
-		return fmt.Sprintf("it keeps failing, and is tried again in %s on a node that the policy's %s permits",
-			s.view.timeUntil(s.allocator.pending[i].backoff), s.rules.of(i))
+		return fmt.Sprintf("it keeps failing, and is tried again in %s on a %s that the policy's %s permits",
+			s.view.timeUntil(s.allocator.pending[i].backoff), s.view.ownerNoun(), s.rules.of(i))
 	case refused != "":
 		return refused
 	case unallocated && s.view.Now() < s.allocator.pending[i].backoff:

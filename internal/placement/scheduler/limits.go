@@ -124,11 +124,12 @@ func (r *Rules) waitsForRoom(i uint32, members []sharding.Member) string {
 			if exceeded == "" {
 				return ""
 			}
-			limit = cmp.Or(limit, "it waits for room on a node, under the policy's hard "+exceeded)
+			limit = cmp.Or(limit,
+				"it waits for room on a "+r.view.ownerNoun()+", under the policy's hard "+exceeded)
 		}
 	}
 	if limit != "" && r.isOversized(i) {
-		limit += ", which its last figure exceeds on every permitted node"
+		limit += ", which its last figure exceeds on every permitted " + r.view.ownerNoun()
 	}
 	return limit
 }

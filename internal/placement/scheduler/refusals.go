@@ -2,6 +2,7 @@ package scheduler
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/droverhq/drover/sharding"
@@ -38,6 +39,10 @@ func (l *refusalLog) record(in *Intent, r refusal) {
 	}
 }
 
+// ofWorkers adapts the fixed reasons for a refusal to a worker type.
+var ofWorkers = strings.NewReplacer(
+	"that node", "that worker", "its node", "its worker", "no node", "no worker", "the node", "the worker")
+
 // explain describes the last refusal for a shard, or returns "" if it does not apply any more.
 func (l *refusalLog) explain(i uint32) string {
 	r, is := l.last[i]
@@ -50,6 +55,9 @@ func (l *refusalLog) explain(i uint32) string {
 	default:
 		is = is && age < refusalLasts
 	}
+	if l.view.Fleet != nil {
+		r.reason = ofWorkers.Replace(r.reason)
+	}
 	switch {
 	case !is || r.epoch != l.view.Shard(i).Epoch:
 		return ""
@@ -58,7 +66,7 @@ func (l *refusalLog) explain(i uint32) string {
 	}
 	what := r.role.move()
 	if r.target != "" {
-		what += " to node " + string(r.target)
+		what += fmt.Sprintf(" to %s %s", l.view.ownerNoun(), r.target)
 	}
 	return fmt.Sprintf("%s (%s) was refused %s ago: %s", what, r.cause, age.Round(time.Second), r.reason)
 }

@@ -225,7 +225,7 @@ func (r *Rules) Broken(i uint32, who sharding.Member) string {
 // trapOf returns a clause about rules that cannot be evaluated for a member, or "".
 func (r *Rules) trapOf(who sharding.Member, end string) string {
 	if n := r.evaluated(who); n != nil && n.trap != "" {
-		return fmt.Sprintf(", which fails for node %s (%s)%s", who.Node, n.trap, end)
+		return fmt.Sprintf(", which fails for %s %s (%s)%s", r.view.ownerNoun(), who.Node, n.trap, end)
 	}
 	return ""
 }
@@ -296,7 +296,8 @@ func (r *Rules) refusal(i uint32, who sharding.Member) string {
 	case r.broken(i, who) != 0:
 		return "the policy's " + r.Broken(i, who) + " forbids that node"
 	case r.Exceeded(i, who) != "":
-		return fmt.Sprintf("it would take node %s over the policy's hard %s", who.Node, r.Exceeded(i, who))
+		return fmt.Sprintf("it would take %s %s over the policy's hard %s", r.view.ownerNoun(), who.Node,
+			r.Exceeded(i, who))
 	}
 	return ""
 }
@@ -349,7 +350,7 @@ func (r *Rules) waitsFor(i uint32, members []sharding.Member) string {
 	if set == 0 {
 		set = r.terms.selecting(i)
 	}
-	return "it waits for a node that the policy's " + r.terms.describe(set) + trap + " permits"
+	return "it waits for a " + r.view.ownerNoun() + " that the policy's " + r.terms.describe(set) + trap + " permits"
 }
 
 // Rules returns what is known of the strategy's Require.
@@ -479,7 +480,7 @@ func (r *Rules) leavesForbidden(in *Intent) bool {
 func (r *Rules) reason(i uint32, own string) string {
 	from := r.view.ownerOf(i).Member
 	if rule := r.Broken(i, from); rule != "" {
-		own = fmt.Sprintf("the policy's %s forbids node %s", rule, from.Node)
+		own = fmt.Sprintf("the policy's %s forbids %s %s", rule, r.view.ownerNoun(), from.Node)
 	}
 	return metadata.Clip(own)
 }
