@@ -579,13 +579,16 @@ export interface Reshard {
 export interface ShardList {
   count: number;
   first?: number[];
+  names?: string[];
 }
 
 export type PlanShards = Record<"down" | "blocked" | "underReplicated" | "fewerZones" | "againstRule", ShardList>;
 export type PlanUsage = Record<"shards" | "standbys" | "rate" | "bytes", number>;
 
+export type PlanSpread = Record<"workers" | "fewest" | "most", number>;
+
 export interface Plan {
-  verdict: "safe" | "degraded" | "unsafe";
+  verdict: "safe" | "degraded" | "unknown" | "unsafe";
   findings: { message: string }[];
   notes: string[];
   quorum: boolean;
@@ -593,6 +596,7 @@ export interface Plan {
   votersUp: number;
   types: { type: string; now: PlanShards; atOnce: PlanShards; recovered: PlanShards }[];
   nodes: { name: string; zone: string; change?: string; now: PlanUsage; after: PlanUsage }[];
+  workers?: { type: string; now: PlanSpread; after: PlanSpread }[];
   moves: number;
   copyBytes: number;
   seconds: number;

@@ -18,6 +18,7 @@ function requestOf(form: FormData): object {
   const listOf = <T,>(name: string, item: T): T[] => (text(name) ? [item] : []);
   const type = text("type");
   return {
+    workers: text("workers"),
     lose: listOf("lose", text("lose")),
     drain: listOf("drain", text("drain")),
     add: listOf("add", { count: number("add"), zone: text("zone") }),
@@ -30,18 +31,36 @@ function requestOf(form: FormData): object {
   };
 }
 
-function PlanForm({ onPlan }: { onPlan: (body: object) => void }) {
+/** PlanForm calls onPlan without a body after each edit, because the last plan no longer describes the form. */
+function PlanForm({ onPlan }: { onPlan: (body?: object) => void }) {
   const { overview, offline, route } = usePage();
+  const workerTypes = overview.types.filter((type) => type.workers);
+  const lose = route.query.get("lose");
+  useEffect(() => onPlan(), [lose]);
   return (
     <form
       class="stack"
+      onInput={() => onPlan()}
       onSubmit={(event) => {
         event.preventDefault();
         onPlan(requestOf(new FormData(event.currentTarget)));
       }}
     >
       <div class="fields">
-        <TextField label="Lose nodes" name="lose" placeholder="a,b or zone=z1" initial={route.query.get("lose")} />
+        {workerTypes.length > 0 && (
+          <label>
+            Lose, drain and add
+            <select name="workers">
+              <option value="">nodes, and the workers that match</option>
+              {workerTypes.map(({ name }) => (
+                <option key={name} value={name}>
+                  only workers of {name}
+                </option>
+              ))}
+            </select>
+          </label>
+        )}
+        <TextField label="Lose nodes" name="lose" placeholder="a,b or zone=z1" initial={lose} />
         <TextField label="Drain nodes" name="drain" placeholder="a,b or zone=z1" />
         <label>
           Add nodes <input name="add" type="number" min={1} max={1000} />
@@ -87,13 +106,14 @@ export function PlanPage() {
   const [body, setBody] = useState<object | undefined>(undefined);
   const [reply, setReply] = useState<{ plan?: Plan; problem?: Problem }>({});
   useEffect(() => {
+    setReply({});
     if (!body) return;
     const superseded = new AbortController();
     const signal = AbortSignal.any([superseded.signal, AbortSignal.timeout(TIMEOUT)]);
     const headers = { "Content-Type": "application/json" };
-    setReply({});
     request("cluster/plan", { method: "POST", headers, body: JSON.stringify(body), signal })
-      .then(async (response) => setReply({ plan: await response.json() }))
+      .then((response) => response.json())
+      .then((plan) => superseded.signal.aborted || setReply({ plan }))
       .catch((error) => superseded.signal.aborted || setReply({ problem: problemOf(error) }));
     return () => superseded.abort();
   }, [body]);
@@ -111,7 +131,7 @@ export function PlanPage() {
         <Trouble problem={reply.problem} />
       </Panel>
       {body && !reply.plan && !reply.problem && <Empty>Planning…</Empty>}
-      {reply.plan && <PlanResult plan={reply.plan} />}
+      {body && reply.plan && <PlanResult plan={reply.plan} />}
     </Layout>
   );
 }

@@ -2,14 +2,16 @@
 
 import { url } from "../api";
 import { usePage } from "../cluster";
+import { escapeBidi } from "../entities/verbatim";
 import { Facts, NodeName, Panel, Prose, Table } from "../parts";
 import { to } from "../route";
-import type { Plan, PlanShards, PlanUsage, ShardList } from "../views";
+import type { Plan, PlanShards, PlanSpread, PlanUsage, ShardList } from "../views";
 import { bytes, count, figure, firstLines, list, sentence } from "../words";
 
 const VERDICTS = {
   safe: { tone: "good", title: "This is safe." },
   degraded: { tone: "warn", title: "The cluster would be degraded." },
+  unknown: { tone: "warn", title: "The plan cannot tell whether this is safe." },
   unsafe: { tone: "bad", title: "This is unsafe." },
 };
 
@@ -30,9 +32,13 @@ const USAGE: [keyof PlanUsage, string, (n: number) => string][] = [
 
 const change = (now: string, after: string): string => (now === after ? now : `${now} → ${after}`);
 
-function shardsText({ count: n, first = [] }: ShardList): string {
-  return n ? `${figure(n)} (#${first.slice(0, 3).join(", #")}${n > 3 ? ", …" : ""})` : "0";
+function shardsText({ count: n, first = [], names }: ShardList): string {
+  const labels = names?.map((name) => escapeBidi(JSON.stringify(name))) ?? first.map((shard) => `#${shard}`);
+  return n ? `${figure(n)} (${labels.slice(0, 3).join(", ")}${n > 3 ? ", …" : ""})` : "0";
 }
+
+const spreadText = ({ fewest, most }: PlanSpread): string =>
+  fewest === most ? figure(most) : `${figure(fewest)} to ${figure(most)}`;
 
 function sizingText({ nodes, zones, nodeRate, reason }: NonNullable<Plan["fewest"]>): string {
   const spread = list(zones.map((z) => `${z.nodes} in ${z.zone || "no zone"}`));
@@ -86,6 +92,19 @@ export function PlanResult({ plan }: { plan: Plan }) {
                 {lists.map((shards, i) => (
                   <td key={i}>{shardsText(shards)}</td>
                 ))}
+              </tr>
+            ))}
+          </Table>
+        </Panel>
+      )}
+      {plan.workers && (
+        <Panel title="Workers">
+          <Table label="Workers after recovery" heads={["Type", "Workers", "Shards on each"]}>
+            {plan.workers.map(({ type, now, after }) => (
+              <tr key={type}>
+                <td>{type}</td>
+                <td>{change(figure(now.workers), figure(after.workers))}</td>
+                <td>{change(spreadText(now), spreadText(after))}</td>
               </tr>
             ))}
           </Table>
