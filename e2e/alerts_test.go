@@ -252,12 +252,26 @@ var alertCases = []alertCase{
 		allows: []string{"ShardsWithoutOwner"},
 	},
 	{
-		name: "workers-vanish", fires: []string{`WorkersFailing type="` + workerType + `"`},
+		name: "workers-vanish", fires: []string{`WorkersFailing type="` + workerType + `"`, "WorkersLost"},
 		cause: func(m *monitored) {
 			m.callsOfWorkers(func(i int) string { return fmt.Sprintf(`"name":"w%d","id":"%016d"`, i, i) })
 		},
 		allows: []string{"ShardsWithoutOwner"},
 	},
+	{name: "unmatched-name", fires: []string{`NameWithoutWorker type="` + workerType + `"`}, cause: func(m *monitored) {
+		m.config = withWorkerType(m.t, m.config, 4, "worker.named = true")
+		m.run("a")
+		m.runWorker(m.node("a"))
+		m.await(`drover_workers{cluster="$cluster",state="up"} == 1`)
+		cli(m.t, "shard", "put", workerType, "gate", "--require", "site=oslo", "--address", m.node("a").http)
+		m.await(m.outlastsAlerts())
+	}},
+	{name: "deadly-shard", fires: []string{"ShardQuarantined"}, cause: func(m *monitored) {
+		m.standIn(func() string { return `drover_worker_quarantined_shards{type="poller"} 1` })
+	}},
+	{name: "stuck-preparation", fires: []string{"PreparationStuck"}, cause: func(m *monitored) {
+		m.standIn(func() string { return `drover_worker_stuck_preparations{type="poller"} 1` })
+	}},
 	{name: "load-report", fires: []string{`LoadReportFailing type="counter"`}, cause: func(m *monitored) {
 		m.define("a", "type.counter.load.url=http://"+freeAddress(m.t), `type.counter.load.metrics=["cost"]`)
 		m.run()

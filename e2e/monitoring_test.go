@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/worker"
 )
 
 // monitored is a cluster that Prometheus scrapes.
@@ -104,6 +107,22 @@ func (m *monitored) traffic(via *node, typ, message string) {
 	})
 }
 
+// runWorker runs a worker whose shards report the metric cost, until the test ends.
+func (m *monitored) runWorker(via *node) {
+	w, err := worker.New(worker.Config{
+		Type: workerType, Addresses: []string{via.http}, Logger: slog.New(slog.DiscardHandler),
+		Handle: func(ctx context.Context, s *worker.Shard) error {
+			s.SetLoad("cost", 100)
+			<-ctx.Done()
+			return nil
+		},
+	})
+	require.NoError(m.t, err)
+	var wg sync.WaitGroup
+	m.t.Cleanup(wg.Wait)
+	wg.Go(func() { _ = w.Run(m.t.Context()) }) // the queries show whether it has run
+}
+
 // repeat calls send up to ten times a second, until the test ends.
 func (m *monitored) repeat(send func(i int)) {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -125,9 +144,11 @@ func TestPrometheus(t *testing.T) {
 	beside(t)
 	p := startPrometheus(t, 60)
 	m := newMonitored(t, p, "dashboard")
+	m.config = withWorkerType(t, m.config, 4, `load.metrics = ["cost"]`)
 	a := m.define("a")
 	b := m.define("b", p.secured(p.issue(t, "b", time.Hour, 24*time.Hour))...)
 	m.run()
+	m.runWorker(a)
 	m.traffic(a, "counter", `{"add":1}`)
 	m.traffic(a, "order", `{"place":1}`)
 	require.Error(t, a.do(http.MethodPost, "/entities/misspelt/1", []byte(`{"add":1}`), nil))

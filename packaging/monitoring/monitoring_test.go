@@ -1,9 +1,10 @@
-// Package monitoring holds the files for Prometheus and Grafana. These tests need neither; e2e runs Prometheus.
+// Package monitoring holds the files for Prometheus and Grafana. e2e runs them with a real Prometheus.
 package monitoring
 
 import (
 	"encoding/json"
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -55,6 +56,18 @@ func TestAlertsHaveRunbooks(t *testing.T) {
 	}
 }
 
+func TestAlertsAboutWorkers(t *testing.T) {
+	if _, err := exec.LookPath("promtool"); err != nil {
+		require.Empty(t, os.Getenv("ALL_STORES"), "%v: apt-get install prometheus", err)
+		t.Skip(err)
+	}
+	const tests = "testdata/workers_test.yml"
+	read(t, tests) // the test cache knows only the files that this process opens
+	read(t, "drover-alerts.yml")
+	out, err := exec.Command("promtool", "test", "rules", tests).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+}
+
 // The tests of package node check the reference against a running node.
 func TestMetricsExist(t *testing.T) {
 	known := map[string]bool{}
@@ -65,7 +78,7 @@ func TestMetricsExist(t *testing.T) {
 			known[m[1]+suffix] = known[m[1]+suffix] || m[2] == "histogram"
 		}
 	}
-	for _, file := range []string{"drover-alerts.yml", "drover-dashboard.json"} {
+	for _, file := range []string{"drover-alerts.yml", "drover-dashboard.json", "../../docs/operations/kubernetes.md"} {
 		names := regexp.MustCompile(`drover_\w+`).FindAllString(read(t, file), -1)
 		assert.NotEmpty(t, names)
 		for _, name := range names {
@@ -87,6 +100,7 @@ func TestDashboardPanels(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal([]byte(read(t, "drover-dashboard.json")), &dashboard))
 	require.NotEmpty(t, dashboard.Panels)
+	assert.Contains(t, read(t, "drover-dashboard.json"), "drover_worker_load{")
 	ids, cells := map[int]bool{}, map[[2]int]bool{}
 	for _, p := range dashboard.Panels {
 		assert.False(t, ids[p.ID], "%s repeats an ID", p.Title)
