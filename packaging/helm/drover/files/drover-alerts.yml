@@ -95,17 +95,21 @@ groups:
           description: All requests for the type fail.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-type-has-no-host
 
-      # Each node reports the waiting shards of the whole cluster; only the leader reports unallocated ones.
+      # Each node reports the waiting shards of the whole cluster; only the leader reports unallocated ones. A name
+      # that was put with a rule that no worker matches has a warning of its own.
       - alert: DroverShardsWithoutOwner
         expr: |
           max by (cluster, type) (drover_shards_waiting) > 0
-          or max by (cluster, type) (drover_shards_unallocated) > 0
+          or max by (cluster, type) (
+            drover_shards_unallocated - ignoring (cause) drover_worker_unmatched_shards{cause="edit"}
+            or drover_shards_unallocated
+          ) > 0
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: Shards of {{ $labels.type }} in {{ $labels.cluster }} have no owner.
-          description: Requests to {{ $value }} shards fail.
+          description: '{{ $value }} shards do not run, and requests to them fail.'
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-shard-has-no-owner
 
       - alert: DroverRuleViolated
@@ -173,6 +177,57 @@ groups:
           summary: Workers of {{ $labels.type }} in {{ $labels.cluster }} are unhealthy.
           description: '{{ $value }} workers get no shards while a healthy one can take them.'
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#workers-are-unhealthy
+
+      - alert: DroverWorkersLost
+        expr: sum by (cluster, type) (increase(drover_worker_expiries_total[30m])) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Workers of {{ $labels.type }} in {{ $labels.cluster }} have died within the last 30 minutes.
+          description: >-
+            They stopped renewing their leases without leaving. `drover cluster events --once` names them.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-worker-has-died
+
+      - alert: DroverShardQuarantined
+        expr: max by (cluster, type) (drover_worker_quarantined_shards) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Shards of {{ $labels.type }} in {{ $labels.cluster }} kill their workers.
+          description: >-
+            {{ $value }} shards are in quarantine, because each worker that runs them dies.
+            `drover cluster events --once` names them.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-shard-kills-its-workers
+
+      - alert: DroverNameWithoutWorker
+        expr: max by (cluster, type) (sum without (cause) (drover_worker_unmatched_shards)) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: No worker may run some names of {{ $labels.type }} in {{ $labels.cluster }}.
+          description: >-
+            The rule require of {{ $value }} names matches no available worker.
+            Run `drover shard list {{ $labels.type }} --state waiting`.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#no-worker-may-run-a-name
+
+      - alert: DroverPreparationStuck
+        expr: max by (cluster, type) (drover_worker_stuck_preparations) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Workers of {{ $labels.type }} in {{ $labels.cluster }} cannot prepare shards.
+          description: >-
+            The preparation of {{ $value }} shards fails, or takes longer than worker.prepare_timeout.
+            `drover cluster events --once` names them.
+          runbook_url: >-
+            https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-preparation-is-stuck
 
       # One crash leaves the window before the wait ends.
       - alert: DroverWorkersFailing
@@ -454,8 +509,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Node {{ $labels.instance }} of {{ $labels.cluster }} cannot measure the load of {{ $labels.type }}.
-          description: The type's strategy does not see the metrics that its server reports.
+          summary: The load of {{ $labels.type }} in {{ $labels.cluster }} cannot be measured.
+          description: >-
+            The type's strategy lacks metrics. For a worker type, run `drover cluster workers --problems`, and otherwise
+            `drover ready` on node {{ $labels.instance }}.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-load-report-fails
 
       - alert: DroverReloadFailing
