@@ -110,7 +110,7 @@ func (m *monitored) traffic(via *node, typ, message string) {
 // runWorker runs a worker whose shards report the metric cost, until the test ends.
 func (m *monitored) runWorker(via *node) {
 	w, err := worker.New(worker.Config{
-		Type: workerType, Addresses: []string{via.http}, Logger: slog.New(slog.DiscardHandler),
+		Type: workerType, Name: "w", Addresses: []string{via.http}, Logger: slog.New(slog.DiscardHandler),
 		Handle: func(ctx context.Context, s *worker.Shard) error {
 			s.SetLoad("cost", 100)
 			<-ctx.Done()

@@ -234,7 +234,7 @@ func TestWaitingForAPermittedWorkerIsNoFinding(t *testing.T) {
 	r.named["e1"].leave()
 	r.runInEU(2 * time.Minute)
 	assert.Empty(t, r.m.Findings("t"))
-	assert.Equal(t, "it waits for a node that the policy's Require 1 permits", r.m.Obstacles("t", 0).Blocked)
+	assert.Equal(t, "it waits for a worker that the policy's Require 1 permits", r.m.Obstacles("t", 0).Blocked)
 }
 
 func TestFailingShardReturnsToItsOnlyPermittedWorker(t *testing.T) {
@@ -547,11 +547,11 @@ func TestAWorkerForWhichRequireFailsIsNamed(t *testing.T) {
 	r.named["e1"].silent, r.named["e2"].silent = true, true
 	r.run(time.Minute)
 	assert.Equal(t, 4, r.running())
-	assert.Contains(t, r.m.Obstacles("t", 0).Blocked, "fails for node e3 (trap: boom)")
+	assert.Contains(t, r.m.Obstacles("t", 0).Blocked, "fails for worker e3 (trap: boom)")
 	r.add("e4")
 	r.run(time.Minute)
 	assert.Equal(t, []string{"e4", "e4"}, []string{r.owner(0), r.owner(1)})
-	assert.Contains(t, r.ask(MoveShard{"t", 0, "e3", ""}).Err, "fails for node e3 (trap: boom)")
+	assert.Contains(t, r.ask(MoveShard{"t", 0, "e3", ""}).Err, "fails for worker e3 (trap: boom)")
 }
 
 func TestAShardLeavesAForbiddenNodeForASlowOneButNotAFailingOne(t *testing.T) {
@@ -593,7 +593,7 @@ func TestAPolicyWorksWithoutTheWorkerForWhichItTraps(t *testing.T) {
 	r.run(workerLease)
 	r.modules.traps = "e2"
 	r.swap("eu")
-	assert.Contains(t, r.m.Obstacles("t", 0).Violation, "fails for node e2 (trap: boom)")
+	assert.Contains(t, r.m.Obstacles("t", 0).Violation, "fails for worker e2 (trap: boom)")
 	r.add("e3")
 	r.run(2 * time.Minute)
 	assert.Zero(t, r.m.Misplaced("t"))
@@ -602,7 +602,7 @@ func TestAPolicyWorksWithoutTheWorkerForWhichItTraps(t *testing.T) {
 	assert.Contains(t, []string{r.owner(0), r.owner(1), r.owner(2), r.owner(3), r.owner(4)}, "e3")
 	assert.Equal(t, "eu", r.active())
 	require.Len(t, r.m.Findings("t"), 1)
-	assert.Contains(t, r.m.Findings("t")[0].Detail, "fails for node e2 (trap: boom)")
+	assert.Contains(t, r.m.Findings("t")[0].Detail, "fails for worker e2 (trap: boom)")
 
 	r.named["e1"].leave()
 	r.modules.traps = ""
