@@ -51,7 +51,7 @@ function PlanForm({ onPlan }: { onPlan: (body?: object) => void }) {
           <label>
             Lose, drain and add
             <select name="workers">
-              <option value="">nodes, and the workers that match</option>
+              <option value="">nodes and workers</option>
               {workerTypes.map(({ name }) => (
                 <option key={name} value={name}>
                   only workers of {name}
