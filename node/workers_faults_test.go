@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/droverhq/drover/internal/api/events"
+	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
@@ -61,5 +62,7 @@ func TestEventsNameAShardThatKillsItsWorkers(t *testing.T) {
 		deadly := a.awaitTrouble(t, "deadly")
 		assert.EqualValues(t, 7, deadly.Shard)
 		assert.Contains(t, deadly.Failure, "have died")
+		a.awaitSamples(t, `drover_worker_quarantined_shards{type="poller"} 1`)
+		assert.NotEqual(t, spec.PlanSafe, operate(t, a, spec.Plan, spec.PlanRequest{}).Verdict)
 	})
 }

@@ -44,7 +44,7 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 	}
 	var holders []*model.Node
 	hasWorker := s.classCheck()
-	for t, r := range s.Shards {
+	for t, r := range s.allShards {
 		v, sh, named := views[t.Name], t.Shard(r.Shard), s.NamedType(t.Name)
 		holders = s.Holders(holders[:0], r)
 		switch {
@@ -79,6 +79,20 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 		}
 	}
 	return views
+}
+
+// allShards is Shards, and also yields those of worker types that have never had an owner.
+func (s *simulation) allShards(yield func(*model.Type, *protocol.ShardRecord) bool) {
+	var r protocol.ShardRecord
+	for _, name := range s.State.Types() {
+		count, _ := s.State.NumShards(name)
+		for i := range sharding.ShardID(count) {
+			r, _ = s.State.Shard(name, i)
+			if t := s.Types[name]; (r.Epoch != 0 || t.Workers) && !yield(t, &r) {
+				return
+			}
+		}
+	}
 }
 
 // classCheck returns a function that reports whether the rule of a shard's name, if any, permits a worker that may get
@@ -119,8 +133,8 @@ func (f *findings) add(verdict, kind, format string, args ...any) {
 
 func isUnsafe(f spec.PlanFinding) bool { return f.Verdict == spec.PlanUnsafe }
 
-// judge fills in the findings and the verdict.
-func (s *simulation) judge(v *spec.PlanView) {
+// judge fills in the findings and the verdict. more are further findings, which matter only with a quorum.
+func (s *simulation) judge(v *spec.PlanView, more ...spec.PlanFinding) {
 	f := findings(v.Findings)
 	for _, a := range s.Refusals {
 		f.add(spec.PlanUnsafe, "refused", "the cluster would refuse this: %s", a.Err)
@@ -131,15 +145,16 @@ func (s *simulation) judge(v *spec.PlanView) {
 		}
 		s.judgeNodes(&f, v.NodeRate)
 		s.judgeWorkers(&f)
+		f = append(f, more...)
 	} else {
 		f.add(spec.PlanUnsafe, "quorum", "%d of %s would remain, which is no majority: the whole cluster would stop",
 			v.VotersUp, scheduler.Count(v.Voters, "voter"))
 	}
 	v.Findings, v.Verdict = f, spec.PlanSafe
-	if slices.ContainsFunc(f, isUnsafe) {
-		v.Verdict = spec.PlanUnsafe
-	} else if len(f) > 0 {
-		v.Verdict = spec.PlanDegraded
+	for _, verdict := range []string{spec.PlanDegraded, spec.PlanUnknown, spec.PlanUnsafe} {
+		if slices.ContainsFunc(f, func(found spec.PlanFinding) bool { return found.Verdict == verdict }) {
+			v.Verdict = verdict
+		}
 	}
 }
 
