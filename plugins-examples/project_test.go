@@ -26,12 +26,14 @@ case "$*" in
 *--print*) echo /;;
 *mine.wasm*|build*) printf 'compile ' >>build/ran; mkdir -p target/wasm32-wasip1/release; touch Cargo.lock
   [ "$EDIT" != compile ] || echo 9 >version
-  tee build/mine.wasm <version >target/wasm32-wasip1/release/strategy.wasm; [ "$FAIL" != compile ];;
+  read=$(cat version); [ "$OTHER" != compile ] || { echo 6 >version; OTHER= make build; }
+  echo $read | tee build/mine.wasm >target/wasm32-wasip1/release/strategy.wasm; [ "$FAIL" != compile ];;
 *) printf '' >>build/checked;;
 esac`
 	const drover = `#!/bin/sh
 case "$*" in *--strict) step=search;; *scenarios) step=scenarios;; *) exit;; esac
 [ "$EDIT" != $step ] || rm scenarios/undone.toml
+[ "$OTHER" != $step ] || echo other >build/mine.wasm
 printf '%s ' $step >>build/ran; [ "$FAIL" != $step ]`
 	for _, l := range Languages() {
 		files, err := l.Project("mine", "drover")
@@ -67,6 +69,12 @@ printf '%s ' $step >>build/ran; [ "$FAIL" != $step ]`
 			{"touch scenarios/undone.toml; EDIT=search make test; touch scenarios/undone.toml", "search", "3"},
 			{"make", "compile search", "3"},
 			{"make", "", "3"},
+			// The compiler of another make ends during a test.
+			{"echo 4 >version; ! OTHER=search make", "compile search", "3"},
+			{"! OTHER=scenarios make build/dev/mine.wasm; ! test -e build/dev/mine.wasm", "compile scenarios", "3"},
+			{"make", "compile search", "4"},
+			// Another make builds a later edit, and ends first.
+			{"echo 5 >version; OTHER=compile make build; make", "compile compile compile search", "6"},
 		} {
 			cmd := exec.CommandContext(t.Context(), "sh", "-c",
 				"mkdir -p build && : >build/ran && "+strings.ReplaceAll(step.script, "; ", " && "))

@@ -15,6 +15,8 @@ BUILT := build/built-$(SOURCES_SUM)-$(shell $(call sum,cksum <"$$(command -v "$(
 TESTED := build/tested-$(shell $(sum_scenarios))
 # Each make keeps its own copy of what it tests, because drover dev may build at the same time.
 COPY := build/tested-by-$(shell echo $$$$)
+CHECK_COPY = cmp -s build/my-strategy.wasm $(COPY) || { rm -f $(BUILT) $(COPY); \
+  echo 'Another make has rebuilt the module during its tests. Run make again.' >&2; exit 1; }
 
 .PHONY: all build test compiler build/dev/my-strategy.wasm
 .DEFAULT_GOAL = all
@@ -27,21 +29,24 @@ all: test
 build: $(BUILT)
 test: $(TESTED)
 
-# After an edit during a step, the next make starts again, even if that edit has been undone by then.
+# After an edit during a step, the next make starts again, even if that edit has been undone by then. The
+# compiler may also have overwritten the newer module of another make.
 $(BUILT): $(wildcard Cargo.lock) $(if $(and $(wildcard $(BUILT)),$(wildcard build/my-strategy.wasm)),,compiler)
 	@mkdir -p build && rm -f build/built-* build/tested-*
 	$(COMPILE)
-	@[ $(SOURCES_SUM) != "$$($(sum_sources))" ] || touch $@
+	@if [ $(SOURCES_SUM) = "$$($(sum_sources))" ]; then touch $@; else rm -f build/built-*; fi
 
 $(TESTED): $(BUILT) | $(HARNESS)
 	@rm -f $@ && cp build/my-strategy.wasm $(COPY)
 	$(UNIT_TESTS)
 	"$(DROVER)" strategy test build/my-strategy.wasm scenarios --strict
+	@$(CHECK_COPY)
 	@[ $@ = "build/tested-$$($(sum_scenarios))" ] || rm -f $(BUILT)
 	@mv $(COPY) $@
 
 # drover dev gives this module to its own nodes, and runs the other tests afterwards.
 build/dev/my-strategy.wasm: $(BUILT)
-	@echo 'playing the scenarios' && mkdir -p build/dev && rm -f $@
+	@echo 'playing the scenarios' && mkdir -p build/dev && rm -f $@ && cp build/my-strategy.wasm $(COPY)
 	"$(DROVER)" strategy test build/my-strategy.wasm scenarios
-	@cp build/my-strategy.wasm $@
+	@$(CHECK_COPY)
+	@mv $(COPY) $@
