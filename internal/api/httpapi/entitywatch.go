@@ -64,6 +64,7 @@ var entityWatchRoutes = []route{{
 // entityWatches counts the open watches of a server.
 type entityWatches struct {
 	open   atomic.Int64
+	beside atomic.Int64    // the connections that waiting workers keep for their calls
 	ending context.Context // done once the node is stopping
 	end    context.CancelFunc
 }
@@ -79,8 +80,11 @@ func (s *Server) initWatches() {
 	)
 }
 
-// watchLimit leaves a quarter of the connections to other requests.
-func (s *Server) watchLimit() int64 { return min(maxWatches, s.conns.max-s.conns.max/4) }
+// watchConns returns how many connections watches may occupy. It leaves a quarter to other requests.
+func (s *Server) watchConns() int64 { return s.conns.max - s.conns.max/4 }
+
+// watchLimit returns how many watches may be open at present.
+func (s *Server) watchLimit() int64 { return min(maxWatches, s.watchConns()-s.watches.beside.Load()) }
 
 func (s *Server) watchEntity(c *call) error {
 	t, id, command := sharding.TypeName(c.params[0]), c.params[1], []byte(c.query.Get("command"))

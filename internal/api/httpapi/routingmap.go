@@ -177,7 +177,7 @@ func (s *Server) awaitMap(
 		return err
 	}
 	if r.Workers {
-		done, err := s.admitWorkerWait(t)
+		done, err := s.admitWorkerWait(t, 0)
 		if err != nil {
 			return err
 		}

@@ -154,3 +154,33 @@ func TestWaitsOfWorkersLeaveRoomForOtherRequests(t *testing.T) {
 		assert.EqualValues(t, 12, admitted("third"))
 	})
 }
+
+// A worker keeps a connection for its calls beside the one that waits. Both count as the connections of watches.
+func TestWaitingWorkersCountTwoConnections(t *testing.T) {
+	withWorkers(t, func(t *testing.T, s *httpapi.Server, _ *leader) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		admitted := func(typ string, workers int64) int64 {
+			var refused atomic.Int64
+			for range workers {
+				wg.Go(func() {
+					if send(s, "GET", "/workers/"+typ+"?after=1", "", "Drover-Worker", "0123456789abcdef").Code != 204 {
+						refused.Add(1)
+					}
+				})
+				synctest.Wait()
+			}
+			return workers - refused.Load()
+		}
+		s.SetLimits(32, 1<<20, 1<<20) // so 24 for watches
+		assert.EqualValues(t, 6, admitted("greedy", 32))
+		assert.EqualValues(t, 6, admitted("second", 32))
+		assert.Zero(t, admitted("third", 32))
+		wg.Wait()
+		assert.EqualValues(t, 6, admitted("third", 32))
+		wg.Wait()
+
+		s.SetLimits(1<<20, 1<<20, 1<<20)
+		assert.EqualValues(t, 5000, admitted("large", 5001), "with enough connections, a worker is one watch")
+	})
+}
