@@ -2,11 +2,17 @@ package dev
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cli/command"
 	"github.com/droverhq/drover/internal/cli/strategy"
 	"github.com/droverhq/drover/internal/service/launch"
@@ -47,6 +53,7 @@ func (s *session) swapDrafts(ctx context.Context, t task) (ok bool) {
 	ok = true
 	for _, d := range s.drafts[t] {
 		s.console.say("rehearsing and swapping the strategy of %s", d.typeName)
+		s.awaitFileRead(ctx, d.typeName, filepath.Join(t.dir, filepath.Base(d.target)))
 		ok = s.change(ctx, "strategy", "swap", "--", d.typeName, filepath.Join(t.dir, d.target)) && ok
 	}
 	s.console.say("running the other tests and the search in the background")
@@ -67,6 +74,34 @@ func (s *session) swapDrafts(ctx context.Context, t task) (ok bool) {
 		}
 	}()
 	return ok
+}
+
+// fileReadTimeout is how long after its change a node may still be about to read a strategy's file.
+const fileReadTimeout = 5 * time.Second
+
+// awaitFileRead waits until the nodes have read the tested file of the previous edit. One that read it after the next
+// swap would bring that older module back.
+func (s *session) awaitFileRead(ctx context.Context, typeName, path string) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return
+	}
+	wasm, _ := os.ReadFile(path) // the nodes report a file that cannot be read
+	tested := digest.Of(wasm).String()
+	isUnread := func(v spec.StrategyView) bool {
+		differs := func(d spec.DriftView) bool { return d.Digest != tested }
+		return string(v.Type) == typeName &&
+			(slices.ContainsFunc(v.Drift, differs) || len(v.Drift) == 0 && v.Digest != tested)
+	}
+	for began := time.Now(); max(time.Since(info.ModTime()), time.Since(began)) < fileReadTimeout; {
+		var view spec.StrategiesView
+		output, _ := s.output(ctx, "strategy", "list", "--json") // the swap meets the error too
+		_, object, _ := strings.Cut(output, "{")                 // warnings may surround it
+		_ = json.NewDecoder(strings.NewReader("{" + object)).Decode(&view)
+		if !slices.ContainsFunc(view.Strategies, isUnread) || wait.For(ctx, 100*time.Millisecond) != nil {
+			return
+		}
+	}
 }
 
 // replaceDrafts swaps in the tested strategies at the start, because the cluster may have drafts of the last session.
