@@ -119,3 +119,31 @@ tests:
         eval_time: 11m
         exp_samples:
           - {labels: '{alertname="DroverLoadReportFailing", severity="warning"}', value: 1}
+
+  - name: the leader changes, and the next one is scraped a minute later
+    interval: 1m
+    input_series:
+      - {series: 'drover_worker_shards{cluster="c", instance="a", type="poller"}', values: &old 1x19 stale}
+      - {series: 'drover_worker_shards{cluster="c", instance="b", type="poller"}', values: &new _x21 1x3 0x9}
+      - {series: 'drover_workers_unhealthy{cluster="c", instance="a", type="poller"}', values: *old}
+      - {series: 'drover_workers_unhealthy{cluster="c", instance="b", type="poller"}', values: *new}
+      - {series: 'drover_worker_quarantined_shards{cluster="c", instance="a", type="poller"}', values: *old}
+      - {series: 'drover_worker_quarantined_shards{cluster="c", instance="b", type="poller"}', values: *new}
+      - {series: 'drover_worker_unmatched_shards{cluster="c", instance="a", type="poller", cause="edit"}', values: *old}
+      - {series: 'drover_worker_unmatched_shards{cluster="c", instance="b", type="poller", cause="edit"}', values: *new}
+      - {series: 'drover_worker_stuck_preparations{cluster="c", instance="a", type="poller"}', values: *old}
+      - {series: 'drover_worker_stuck_preparations{cluster="c", instance="b", type="poller"}', values: *new}
+      - {series: 'drover_load_report_failing{cluster="c", instance="a", type="poller"}', values: *old}
+      - {series: 'drover_load_report_failing{cluster="c", instance="b", type="poller"}', values: *new}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 21m
+        exp_samples:
+          - {labels: '{alertname="DroverWorkersUnhealthy", severity="warning"}', value: 1}
+          - {labels: '{alertname="DroverShardQuarantined", severity="warning"}', value: 1}
+          - {labels: '{alertname="DroverNameWithoutWorker", severity="warning"}', value: 1}
+          - {labels: '{alertname="DroverPreparationStuck", severity="warning"}', value: 1}
+          - {labels: '{alertname="DroverLoadReportFailing", severity="warning"}', value: 1}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples: []
