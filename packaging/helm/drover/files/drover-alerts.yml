@@ -168,8 +168,9 @@ groups:
           runbook_url: >-
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#shards-are-under-replicated
 
+      # Only the leader has the gauges of workers. last_over_time covers the time until the next leader is scraped.
       - alert: DroverWorkersUnhealthy
-        expr: max by (cluster, type) (drover_workers_unhealthy) > 0
+        expr: max by (cluster, type) (last_over_time(drover_workers_unhealthy[2m])) > 0
         for: 15m
         labels:
           severity: warning
@@ -191,7 +192,7 @@ groups:
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-worker-has-died
 
       - alert: DroverShardQuarantined
-        expr: max by (cluster, type) (drover_worker_quarantined_shards) > 0
+        expr: max by (cluster, type) (last_over_time(drover_worker_quarantined_shards[2m])) > 0
         for: 2m
         labels:
           severity: warning
@@ -204,7 +205,7 @@ groups:
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-shard-kills-its-workers
 
       - alert: DroverNameWithoutWorker
-        expr: max by (cluster, type) (sum without (cause) (drover_worker_unmatched_shards)) > 0
+        expr: max by (cluster, type) (sum without (cause) (last_over_time(drover_worker_unmatched_shards[2m]))) > 0
         for: 5m
         labels:
           severity: warning
@@ -217,7 +218,7 @@ groups:
             https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#no-worker-may-run-a-name
 
       - alert: DroverPreparationStuck
-        expr: max by (cluster, type) (drover_worker_stuck_preparations) > 0
+        expr: max by (cluster, type) (last_over_time(drover_worker_stuck_preparations[2m])) > 0
         for: 10m
         labels:
           severity: warning
@@ -504,15 +505,19 @@ groups:
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-certificate-expires
 
       - alert: DroverLoadReportFailing
-        expr: drover_load_report_failing == 1
+        expr: |
+          drover_load_report_failing == 1 unless drover_worker_shards
+          or max by (cluster, type) (
+            last_over_time(drover_load_report_failing[2m]) and last_over_time(drover_worker_shards[2m])
+          ) == 1
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: The load of {{ $labels.type }} in {{ $labels.cluster }} cannot be measured.
           description: >-
-            The type's strategy lacks metrics. For a worker type, run `drover cluster workers --problems`, and otherwise
-            `drover ready` on node {{ $labels.instance }}.
+            The type's strategy lacks metrics. Run {{ if $labels.instance }}`drover ready` on node
+            {{ $labels.instance }}{{ else }}`drover cluster workers --problems`{{ end }}.
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-load-report-fails
 
       - alert: DroverReloadFailing
