@@ -129,8 +129,10 @@ tests:
       - {series: 'drover_workers_unhealthy{cluster="c", instance="b", type="poller"}', values: *new}
       - {series: 'drover_worker_quarantined_shards{cluster="c", instance="a", type="poller"}', values: *old}
       - {series: 'drover_worker_quarantined_shards{cluster="c", instance="b", type="poller"}', values: *new}
-      - {series: 'drover_worker_unmatched_shards{cluster="c", instance="a", type="poller", cause="edit"}', values: *old}
-      - {series: 'drover_worker_unmatched_shards{cluster="c", instance="b", type="poller", cause="edit"}', values: *new}
+      - series: drover_worker_unmatched_shards{cluster="c", instance="a", type="poller", cause="edit"}
+        values: *old
+      - series: drover_worker_unmatched_shards{cluster="c", instance="b", type="poller", cause="edit"}
+        values: *new
       - {series: 'drover_worker_stuck_preparations{cluster="c", instance="a", type="poller"}', values: *old}
       - {series: 'drover_worker_stuck_preparations{cluster="c", instance="b", type="poller"}', values: *new}
       - {series: 'drover_load_report_failing{cluster="c", instance="a", type="poller"}', values: *old}
