@@ -78,8 +78,8 @@ func Run(ctx context.Context, from State, r spec.PlanRequest, strategies Trial) 
 	}
 	s.checkZones(&doubts, &r)
 	for k := 0; v.Quorum && k < len(v.Workers); k++ {
-		t := v.Workers[k].Type
-		s.judgeWorkerLoad(&doubts, t, strategies, r.LoadFactor > 1 && cmp.Or(r.Workers, t) == t)
+		s.checkWorkerHealth(&doubts, v.Workers[k].Type)
+		s.judgeWorkerLoad(&doubts, v.Workers[k].Type, strategies, &r)
 	}
 	s.judge(&v, doubts...)
 	v.Notes = append(v.Notes, s.notes(&v, &r)...)

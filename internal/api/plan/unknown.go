@@ -7,6 +7,7 @@ import (
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/simulator/model"
+	"github.com/droverhq/drover/sharding"
 )
 
 // unknown records something that the plan cannot judge, so that its verdict is not safe.
@@ -36,6 +37,20 @@ func (s *simulation) checkFigures(f *findings, r *spec.PlanRequest, nodeRate flo
 	case nodeRate == 0:
 		f.unknown("the load of the nodes is not judged, because they are too idle to estimate how much traffic one " +
 			"can handle: state it with --node-rate")
+	}
+}
+
+// checkWorkerHealth reports the shards that end up on unhealthy workers. Simulated ones run them in any case.
+func (s *simulation) checkWorkerHealth(f *findings, name sharding.TypeName) {
+	t, n := s.State.Type(name), 0
+	for _, slot := range t.Owners() {
+		if slot != 0 && len(s.State.ConditionsAt(slot)) > 0 {
+			n++
+		}
+	}
+	if n > 0 {
+		f.unknown("%s of %s would be on unhealthy workers, and may not run there: see drover cluster workers "+
+			"--problems", scheduler.Count(n, "shard"), name)
 	}
 }
 

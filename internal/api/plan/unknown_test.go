@@ -43,6 +43,16 @@ func TestWhatIsNotJudgedIsNotSafe(t *testing.T) {
 
 	failing := withWorkers(t, 6, 10, 100)
 	failing.Types = map[sharding.TypeName]TypeChecks{"poller": {Failing: 1}}
+
+	ailing := withWorkers(t, 2, 10, 100)
+	ill := protocol.SetHealth{
+		Member:     ailing.Leader.Members[len(ailing.Leader.Members)-1].Member,
+		Conditions: protocol.Conditions{{Fault: protocol.FaultService, Type: "poller", Message: "no database"}},
+	}
+	ailing = edited(t, ailing, func(*metadata.State) protocol.Entry {
+		changes := []protocol.WorkerChanges{{Type: "poller", Health: []protocol.SetHealth{ill}}}
+		return protocol.Entry{Kind: protocol.KindUpdateWorkers, UpdateWorkers: &protocol.UpdateWorkers{Types: changes}}
+	})
 	for name, c := range map[string]struct {
 		state   State
 		request request
@@ -59,8 +69,10 @@ func TestWhatIsNotJudgedIsNotSafe(t *testing.T) {
 		"a worker has no zone": {
 			newcomer, request{Lose: []string{"zone=z0"}, Workers: "poller"}, "unknown unjudged",
 		},
-		"and no zone is lost":     {newcomer, request{Lose: []string{"name=n0"}, Workers: "poller"}, "safe"},
-		"a shard has just failed": {failing, request{}, "unknown unjudged"},
+		"and no zone is lost":      {newcomer, request{Lose: []string{"name=n0"}, Workers: "poller"}, "safe"},
+		"a shard has just failed":  {failing, request{}, "unknown unjudged"},
+		"a healthy worker is left": {ailing, request{}, "safe"},
+		"only an unhealthy one":    {ailing, request{Lose: []string{"n0"}, Workers: "poller"}, "unknown unjudged"},
 	} {
 		v, err := Run(t.Context(), c.state, c.request, newTrial(t))
 		require.NoError(t, err, name)
@@ -78,6 +90,7 @@ func TestWorkersAreJudgedByTheLimitsOfTheirPolicy(t *testing.T) {
 	}{
 		"within":       {request: request{LoadFactor: 1.2}, want: "safe"},
 		"above":        {request: request{LoadFactor: 10}, want: "unsafe overload"},
+		"just above":   {request: request{LoadFactor: 1.34}, want: "unsafe overload"},
 		"names within": {request: request{LoadFactor: 1.2}, named: true, want: "safe"},
 		"names above":  {request: request{LoadFactor: 10}, named: true, want: "unsafe overload"},
 		"a small loss": {request: lose("n0"), want: "safe"},

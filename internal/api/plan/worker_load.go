@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -15,7 +17,9 @@ import (
 // Only the limits of a type's policy say how much load a worker can take, so a plan judges its load by those.
 
 // judgeWorkerLoad checks the recovered placement of a worker type. It must be judged if the plan raises its load.
-func (s *simulation) judgeWorkerLoad(f *findings, t sharding.TypeName, trial Trial, raised bool) {
+func (s *simulation) judgeWorkerLoad(f *findings, t sharding.TypeName, trial Trial, r *spec.PlanRequest) {
+	factor := cmp.Or(r.LoadFactor, 1)
+	raised := factor > 1 && cmp.Or(r.Workers, t) == t
 	in := s.Machine.StrategyInput(t)
 	if in == nil || s.State.Type(t).NumWanted() == 0 {
 		return
@@ -28,15 +32,19 @@ func (s *simulation) judgeWorkerLoad(f *findings, t sharding.TypeName, trial Tri
 		f.unknown("the load of %s is not judged, because its strategy has no Limit on a metric", t)
 	}
 	for _, limit := range limits {
-		if n := s.countUnmeasured(t, limit.Of); n > 0 {
+		values := s.reportedValues(t, limit.Of)
+		if n := s.State.Type(t).NumWanted() - len(values); n > 0 {
 			f.unknown("the limit on %q is not judged, because %s of %s reported no value", limit.Of,
 				scheduler.Count(n, "shard"), t)
 		}
 		used := make([]uint64, len(in.Nodes))
-		for i, v := range in.Load.Metric(limit.Of) {
-			if owner := in.OwnerOf(uint32(i)); owner >= 0 && v != pluginapi.UnknownLoad && limit.Selects(uint32(i)) {
+		for i, v := range values { // unordered: only sums
+			if owner := in.OwnerOf(i); owner >= 0 && limit.Selects(i) {
 				used[owner] += uint64(v)
 			}
+		}
+		for n, sum := range used { // the strategy sees each shard rounded, which can hide much of the factor
+			used[n] = uint64(math.Round(float64(sum) * factor))
 		}
 		over := filter(in.Candidates, func(n int) bool { return used[n] > limit.Nodes[n] })
 		if len(over) > 0 {
@@ -68,23 +76,22 @@ func (s *simulation) metricLimits(t sharding.TypeName, in *pluginapi.Snapshot, t
 	}), err
 }
 
-// countUnmeasured counts the shards for which the workers had reported no value of a metric before the change.
-func (s *simulation) countUnmeasured(t sharding.TypeName, metric string) (n int) {
-	measured := map[sharding.ShardID]bool{}
+// reportedValues returns what the workers had reported of a metric before the change, for the shards that should run.
+func (s *simulation) reportedValues(t sharding.TypeName, metric string) map[uint32]uint32 {
+	if slices.Contains(s.resized, t) {
+		return nil
+	}
+	typ, values := s.State.Type(t), map[uint32]uint32{}
 	for _, m := range s.from.Leader.Members {
 		for k := 0; m.Report != nil && k < len(m.Report.Metrics); k++ {
 			if of := &m.Report.Metrics[k]; of.Type == t && of.Name == metric {
 				for _, v := range of.Shards {
-					measured[v.Shard] = true
+					if i := uint32(v.Shard); i < typ.NumShards() && typ.Wanted(i) {
+						values[i] = v.Value
+					}
 				}
 			}
 		}
 	}
-	typ := s.State.Type(t)
-	for i := range typ.NumShards() {
-		if typ.Wanted(i) && (!measured[sharding.ShardID(i)] || slices.Contains(s.resized, t)) {
-			n++
-		}
-	}
-	return n
+	return values
 }
