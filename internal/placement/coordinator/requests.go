@@ -232,8 +232,8 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	case owner != to && t.Capacity(n) <= 0:
 		return nil, checkCapacity(t, i, n)
 	case owner != to && m.run(t).scheduler.Refuses(i, to) != "":
-		return nil, refuse(CodeConflict, "node %s is unhealthy (%s): choose another node, or repair this one first",
-			q.To, scheduler.Messages(m.state.ConditionsAt(n)))
+		return nil, refuse(CodeConflict, "%s %s is unhealthy (%s): choose another %[1]s, or repair this one first",
+			t.OwnerNoun(), q.To, scheduler.Messages(m.state.ConditionsAt(n)))
 	case owner != to && m.run(t).scheduler.WouldReturn(i, to):
 		leading, _ := m.run(t).scheduler.LeadingShard(i)
 		return nil, refuse(CodeConflict, "shard %d of %s follows shard %d of %s, and would move back: move that one, "+
@@ -246,7 +246,7 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 			Decision: d,
 			Homes:    []protocol.Home{{Shard: q.Shard, Epoch: t.Epoch(i), Owner: to}}}}, Result{}
 	case t.Busy(i): // from there too: it is about to go elsewhere
-		return nil, refuse(CodeConflict, "shard %s of %s is moving already: wait until it is homed", t.Label(i),
+		return nil, refuse(CodeConflict, "shard %s of %s is moving already: wait until that has ended", t.Label(i),
 			q.Type)
 	case owner == to:
 		return nil, Result{}

@@ -51,11 +51,7 @@ func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o O
 	}
 	o.Violation = t.Violation(i)
 	if r, owner := m.runs[name], s.MemberAt(t.Owner(i)); r != nil && r.scheduler.Rules().Broken(i, owner) != "" {
-		noun := "node"
-		if t.HasWorkers() {
-			noun = "worker"
-		}
-		text := fmt.Sprintf("%s %s has it, and the policy's %s forbids that %[1]s", noun, owner.Node,
+		text := fmt.Sprintf("%s %s has it, and the policy's %s forbids that %[1]s", t.OwnerNoun(), owner.Node,
 			r.scheduler.Rules().Broken(i, owner))
 		o.Violation = strings.TrimSuffix(text+"; "+o.Violation, "; ")
 	}

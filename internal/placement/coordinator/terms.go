@@ -274,14 +274,15 @@ func (m *Machine) checkRequire(t *metadata.Type, i, slot uint32) Result {
 	switch rules := r.scheduler.Rules(); {
 	case m.cfg.Off.Rules.Operator:
 	case m.lacksTerms(t, i, slot): // the request has been held, so a client's retry would only hide the cause
-		return refuse(CodeRefused, "the leader has not been able to read whether the strategy of %s permits node "+
-			"%s: see drover strategy list, and try again", t.Name(), who.Node)
+		return refuse(CodeRefused, "the leader has not been able to read whether the strategy of %s permits %s "+
+			"%s: see drover strategy list, and try again", t.Name(), t.OwnerNoun(), who.Node)
 	case rules.Broken(i, who) != "":
-		return refuse(CodeRefused, "node %s may not have shard %s of %s, because the policy's %s forbids it: choose "+
-			"another node, or swap the policy", who.Node, t.Label(i), t.Name(), rules.Broken(i, who))
+		return refuse(CodeRefused, "%s %s may not have shard %s of %s, because the policy's %s forbids it: choose "+
+			"another %[1]s, or swap the policy", t.OwnerNoun(), who.Node, t.Label(i), t.Name(), rules.Broken(i, who))
 	case rules.Exceeded(i, who) != "":
-		return refuse(CodeRefused, "shard %s of %s would take node %s over the policy's hard %s: choose another node, "+
-			"or move one of its shards away first", t.Label(i), t.Name(), who.Node, rules.Exceeded(i, who))
+		return refuse(CodeRefused, "shard %s of %s would take %s %s over the policy's hard %s: choose another %[3]s, "+
+			"or move one of its shards away first",
+			t.Label(i), t.Name(), t.OwnerNoun(), who.Node, rules.Exceeded(i, who))
 	}
 	return Result{}
 }

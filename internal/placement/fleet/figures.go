@@ -36,7 +36,7 @@ func (f *Fleet) Figures(now sharding.Instant) Figures {
 	for i, last := range f.shards.failures { // unordered: only counts
 		switch {
 		case !f.t.Wanted(i) || f.Quarantined(i):
-		case last.preparing && now.Sub(last.at) < f.prepareTimeout()+f.longestPause(last):
+		case f.isStuck(now, last):
 			v.Stuck++
 		case now.Sub(last.at) < failureMemory && !f.hasRunFor(now, i, healthGrace):
 			v.Failing++

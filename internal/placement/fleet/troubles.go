@@ -15,7 +15,7 @@ type Trouble string
 // The troubles, the most specific first.
 const (
 	Deadly  Trouble = "deadly"  // it is in quarantine, or the only suspect of several deaths
-	Failing Trouble = "failing" // it has failed twice in a row, or in a preparation, and has not run for long since
+	Failing Trouble = "failing" // it has failed twice in a row and not run for long since, or cannot be prepared
 	Unowned Trouble = "unowned" // for any other reason
 	Slow    Trouble = "slow"    // its preparation, start or stop has lasted for over a lease
 )
@@ -35,12 +35,19 @@ func (f *Fleet) Trouble(now sharding.Instant, i uint32) Trouble {
 		return Deadly
 	case repeats && now.Sub(last.at) <= failureMemory && !f.hasRunFor(now, i, recoveredAfter):
 		return Failing
+	case f.isStuck(now, last) && f.t.Newest(last.worker) != 0: // its owner may have run it all the time
+		return Failing
 	case f.t.Owner(i) == 0:
 		return Unowned
 	case f.slowFor(now, i) > 0:
 		return Slow
 	}
 	return ""
+}
+
+// isStuck reports whether a failure is that of a preparation whose next attempt may not have ended yet.
+func (f *Fleet) isStuck(now sharding.Instant, last failure) bool {
+	return last.preparing && now.Sub(last.at) < f.prepareTimeout()+f.longestPause(last)
 }
 
 // slowFor returns how long a shard's preparation, start or stop has lasted, or 0 unless that is over a lease.

@@ -164,10 +164,7 @@ func (t *Type) Violation(i uint32) string {
 		}
 	}
 	var texts []string
-	noun := "node"
-	if t.HasWorkers() {
-		noun = "worker"
-	}
+	noun := t.OwnerNoun()
 	for _, slot := range holders {
 		n := t.Node(slot)
 		if !n.Forbidden {

@@ -274,8 +274,8 @@ func (t *Type) Pin(i uint32) sharding.NodeID {
 // CheckPlacement refuses an operator's request to put a shard on a forbidden node.
 func (t *Type) CheckPlacement(node sharding.NodeID) Result {
 	if t.Node(t.Newest(node)).Forbidden {
-		return refuse(CodeRefused, "node %s may not have shards of %s, because it does not match require = %q: choose "+
-			"another node, or change the rule with drover cluster set", node, t.name, t.rules.require())
+		return refuse(CodeRefused, "%s %s may not have shards of %s, because it does not match require = %q: choose "+
+			"another %[1]s, or change the rule with drover cluster set", t.OwnerNoun(), node, t.name, t.rules.require())
 	}
 	return Result{}
 }

@@ -50,6 +50,14 @@ type workerIndex struct {
 // HasWorkers reports whether it is a worker type.
 func (t *Type) HasWorkers() bool { return t.workers != nil }
 
+// OwnerNoun returns what a message calls the owners of its shards.
+func (t *Type) OwnerNoun() string {
+	if t.HasWorkers() {
+		return "worker"
+	}
+	return "node"
+}
+
 // WorkerSettings returns those of a worker type.
 func (t *Type) WorkerSettings() *protocol.WorkerSettings { return &t.workers.Settings }
 
