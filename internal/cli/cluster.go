@@ -261,7 +261,8 @@ func listShards(w io.Writer, v spec.ShardsView) error {
 			row("SHARD", "WORKER", "STATE", "EPOCH")
 			slices.SortStableFunc(v.Shards, func(a, b spec.ShardView) int { return cmp.Compare(a.Name, b.Name) })
 			for _, s := range v.Shards {
-				row(cmp.Or(shownName(s.Name), fmt.Sprint(s.Shard)), string(s.Node), s.State, fmt.Sprint(s.Epoch))
+				row(cmp.Or(shownName(s.Name), fmt.Sprint(s.Shard)), string(s.Node), stateText(s.State),
+					fmt.Sprint(s.Epoch))
 			}
 			return
 		}
@@ -295,7 +296,11 @@ func drawShards(w io.Writer, v spec.ShardsView, unsplit int, goal *spec.GoalView
 	}
 	var parts []string
 	for _, state := range []string{"homed", "moving", "waiting"} {
-		if n := states[state]; n > 0 {
+		n := states[state]
+		if v.Workers {
+			state = stateText(state)
+		}
+		if n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, state))
 		}
 	}

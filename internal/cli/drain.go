@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -89,16 +90,24 @@ at most proxy.move_wait, or four times that if new sessions begin.`,
 			err = r.begin(cmd, c, *asJSON)
 		}
 		var lines []string
+		several := len(nodes) > 1 || slices.ContainsFunc(args, plan.IsSelector)
 		for _, node := range nodes {
 			if err == nil && *undo {
 				err = r.setDrain(cmd.Context(), c, node, false)
 			} else if err == nil && *wait > 0 {
 				err = r.await(cmd, c, node, *wait)
 			}
+			if *undo && several && r.workers && isConflict(err) { // it is ending or forbidden, unlike the next one
+				r.warnings, err = append(r.warnings, err.Error()), nil
+				continue
+			}
 			name := cmp.Or(client.Printable(string(node)), "the node at "+c.Address())
 			lines = append(lines, name+" "+r.result(*undo, *wait > 0))
 		}
-		if err != nil {
+		if *undo && !*asJSON {
+			err = cmp.Or(err, tellWarnings(cmd, r.warnings))
+		}
+		if err != nil || len(lines) == 0 && !*asJSON {
 			return err
 		}
 		if *persist {
@@ -113,6 +122,11 @@ at most proxy.move_wait, or four times that if new sessions begin.`,
 		}
 		return err
 	})
+}
+
+func isConflict(err error) bool {
+	e, is := errors.AsType[*client.Error](err)
+	return is && e.Status == http.StatusConflict
 }
 
 func (r *removal) selectTargets(ctx context.Context, c *client.Client, args []string, undo bool) (
@@ -223,7 +237,7 @@ type removal struct {
 	leave   bool
 	persist bool
 
-	warnings []string // set by begin
+	warnings []string // set by begin, or by an undo
 }
 
 func (r *removal) plan(ctx context.Context, c *client.Client) (spec.PlanView, error) {
@@ -245,6 +259,13 @@ func (r *removal) dryRun(cmd *cobra.Command, c *client.Client, asJSON bool) erro
 	v, err := r.plan(cmd.Context(), c)
 	if err != nil {
 		return err
+	}
+	for _, name := range r.nodes { // a plan also finds workers by name, and the real drain does not
+		isNode := slices.ContainsFunc(v.Nodes, func(n spec.PlanNodeView) bool { return n.Name == name })
+		if name != "" && !isNode && !r.workers {
+			return command.WithHint(fmt.Errorf("%s is not a node, but a worker", name),
+				"add --type with its type, which drover cluster workers shows")
+		}
 	}
 	return reportPlan(cmd, &v, asJSON)
 }

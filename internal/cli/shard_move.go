@@ -106,7 +106,7 @@ it again.`,
 			return "", err
 		}
 		if v.State != protocol.Moving.String() {
-			return "", command.WithHint(fmt.Errorf("%s is %s: it has no move to abort", shard, v.State),
+			return "", command.WithHint(fmt.Errorf("%s is %s: it has no move to abort", shard, stateText(v.State)),
 				"drover cluster migrations shows which shards move")
 		}
 		_, err = shard.move(cmd.Context(), c, v.Node)
