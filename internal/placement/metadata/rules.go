@@ -275,7 +275,8 @@ func (t *Type) Pin(i uint32) sharding.NodeID {
 func (t *Type) CheckPlacement(node sharding.NodeID) Result {
 	if t.Node(t.Newest(node)).Forbidden {
 		return refuse(CodeRefused, "%s %s may not have shards of %s, because it does not match require = %q: choose "+
-			"another %[1]s, or change the rule with drover cluster set", t.OwnerNoun(), node, t.name, t.rules.require())
+			"another %[1]s, or change the rule with drover cluster set",
+			t.OwnerNoun(), node, t.name, t.rules.require())
 	}
 	return Result{}
 }
