@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import type { ClusterLoad, Worker } from "../src/views";
+import type { ClusterLoad, Worker, Workers } from "../src/views";
 import { DESK, Visitor } from "./browser";
 import { CHECKOUT, call, Fleet } from "./fleet";
 import { MARKUP } from "./orders";
@@ -45,6 +45,25 @@ test("workers", async (t) => {
     await visitor.reads("Worker w1", /4 shards\s*cost [\d\s]+% of the mean\s*rows 20/);
     await visitor.looks("workers-placement", true);
     await visitor.photographsNarrow("workers-placement");
+  });
+
+  await t.test("the list says who starts, stops or prepares shards", async (t) => {
+    t.after(() => page.unrouteAll({ behavior: "ignoreErrors" }));
+    await visitor.amends<Workers>("cluster/workers?*", ({ types: [type] }) => {
+      for (const w of type?.workers ?? []) {
+        if (w.name === "w2") Object.assign(w, { starting: 1, stopping: 0, preparing: 2 });
+      }
+    });
+    await visitor.reads("Health and load of workers", /w2 east\s*up\s*1 starting, 2 preparing/);
+  });
+
+  await t.test("a shard's page offers them in the order of their names", async (t) => {
+    t.after(() => page.unrouteAll({ behavior: "ignoreErrors" }).then(() => visitor.opens("Placement")));
+    await visitor.amends<{ nodes: string[] }>("cluster/map?*", (map) => {
+      map.nodes = map.nodes.map((_, i) => `w${11 - i}`);
+    });
+    await page.goto(`${a.url}/ui#/shards/counter/0`);
+    await visitor.reads("Details", /To worker.*w9w10w11/);
   });
 
   await t.test("a phone cuts off no figure", async (t) => {
@@ -188,6 +207,7 @@ test("the overview leads to the cause of a shard's trouble", async (t) => {
     await visitor.opens("Overview");
     await visitor.reads("Summary", /1 shard of counter kills its workers.*Acme.*5 workers in a row have died/);
     await visitor.reads("Summary", /4 shards of counter are slow.*big.*w2 has been preparing it.*And 3 more/);
+    await visitor.reads("Summary", "Nobody serves a shard while it starts or stops.");
   });
 
   await t.test("workers that keep dying are reported, although each is replaced", async () => {

@@ -10,7 +10,7 @@ import { EventLink, inOrder } from "../panels/timeline";
 import { Act, Facts, NodeName, NodeNames, Panel, Prose, ShardLink, Trouble } from "../parts";
 import { to } from "../route";
 import type { ClusterEvent, ClusterLoad, Explanation, Resource, ShardedType, ShardKey } from "../views";
-import { clock, sentence } from "../words";
+import { byName, clock, sentence } from "../words";
 import { NAME_TONES } from "../workers/names";
 import { causesOf } from "../workers/notices";
 import { Layout } from "./layout";
@@ -76,7 +76,7 @@ function ShardActions({ type, shard, now }: ShardProps & { now: Explanation }) {
   const { nodes, map, overview } = usePage();
   const [wanted, setWanted] = useState(now.node);
   const up = nodes.filter((node) => node.state === "up").map((node) => node.name);
-  const hosts = map?.nodes.filter((name) => type.workers || up.includes(name)) ?? [];
+  const hosts = map?.nodes.filter((name) => type.workers || up.includes(name)).sort(byName) ?? [];
   const target = hosts.includes(wanted) ? wanted : hosts[0];
   if (!overview.admin || !target) return null;
   return (

@@ -4,7 +4,7 @@ import { matches, TextInput, useQuery } from "../input";
 import { Bar, NodeName, NodeNames, Panel, Rest, Table, Trouble } from "../parts";
 import type { Worker, WorkerType } from "../views";
 import { clock, count, figure } from "../words";
-import { metricNames, remarksOf, WorkerHealth } from "./state";
+import { metricNames, remarksOf, transitionsOf, WorkerHealth } from "./state";
 
 const AT_ONCE = 50;
 
@@ -61,7 +61,7 @@ export function WorkerList() {
                 <NodeName name={w.name} /> <span class="dim">{w.zone}</span>
               </td>
               <td class="text">
-                <WorkerHealth worker={w} /> {remarksOf(w).join(" ")}
+                <WorkerHealth worker={w} /> {remarksOf(w).join(" ")} <span class="dim">{transitionsOf(w)}</span>
               </td>
               <td>{figure(w.shards)}</td>
               {metrics.map(({ name, top }) => (

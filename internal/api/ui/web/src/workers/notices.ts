@@ -88,6 +88,7 @@ function troubledShards({ type, count: workers, troubles = [] }: WorkerType): No
       lines: [
         ...shards.map((s) => `Shard ${keyOf(s)}: ${causesOf(s).join(" ") || "It is about to get a worker."}`),
         ...(all > shards.length ? [`And ${figure(all - shards.length)} more.`] : []),
+        ...(trouble === "slow" ? ["Nobody serves a shard while it starts or stops."] : []),
       ],
       next,
       links: [

@@ -1,7 +1,7 @@
 // The state of workers, in words.
 
 import type { Worker } from "../views";
-import { byName, sentence } from "../words";
+import { byName, figure, sentence } from "../words";
 
 export const remarksOf = (w: Worker): string[] =>
   [
@@ -10,6 +10,12 @@ export const remarksOf = (w: Worker): string[] =>
     w.forbidden && "the type's rule require forbids it",
     w.warning,
   ].flatMap((text) => (text ? [sentence(text)] : []));
+
+/** transitionsOf counts the shards that a worker is starting, stopping or preparing. It is empty if there are none. */
+export const transitionsOf = (w: Worker): string =>
+  (["starting", "stopping", "preparing"] as const)
+    .flatMap((key) => (w[key] ? `${figure(w[key])} ${key}` : []))
+    .join(", ");
 
 export const metricNames = (workers: Worker[]): string[] =>
   [...new Set(workers.flatMap((w) => Object.keys(w.metrics ?? {})))].sort(byName);
