@@ -199,13 +199,15 @@ test("the overview leads to the cause of a shard's trouble", async (t) => {
 
   await t.test("it kills its workers, or its preparation is stuck", async () => {
     const deadly = { name: "Acme", shard: 0, node: "", failedOn: "w7", failure: "5 workers in a row have died" };
+    const retried = { name: "again", shard: 0, node: "w8" }; // a new leader knows of no failure
     const slow = { name: "big", shard: 0, node: "w1", delay: "worker w2 has been preparing it for over 2 minutes" };
     await visitor.amends<ClusterLoad>("cluster/load", ({ workers: [type] = [] }) => {
-      type?.troubles?.push({ trouble: "deadly", count: 1, shards: [deadly] });
+      type?.troubles?.push({ trouble: "deadly", count: 2, shards: [deadly, retried] });
       type?.troubles?.push({ trouble: "slow", count: 4, shards: [slow] });
     });
     await visitor.opens("Overview");
-    await visitor.reads("Summary", /1 shard of counter kills its workers.*Acme.*5 workers in a row have died/);
+    await visitor.reads("Summary", /2 shards of counter kill their workers.*Acme.*5 workers in a row have died/);
+    await visitor.reads("Summary", "Shard again: It is on worker w8.");
     await visitor.reads("Summary", /4 shards of counter are slow.*big.*w2 has been preparing it.*And 3 more/);
     await visitor.reads("Summary", "Nobody serves a shard while it starts or stops.");
   });

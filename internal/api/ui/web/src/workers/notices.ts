@@ -82,11 +82,12 @@ function troubledShards({ type, count: workers, troubles = [] }: WorkerType): No
     if (trouble === "unowned" && !workers) return [];
     const { tone, one, many, next } = TROUBLES[trouble];
     const keyOf = (s: TroubledShard) => s.name ?? s.shard;
+    const whereIs = (s: TroubledShard) => (s.node ? `It is on worker ${s.node}.` : "It is about to get a worker.");
     return {
       tone,
       title: `${count(all, "shard")} of ${type} ${all === 1 ? one : many}.`,
       lines: [
-        ...shards.map((s) => `Shard ${keyOf(s)}: ${causesOf(s).join(" ") || "It is about to get a worker."}`),
+        ...shards.map((s) => `Shard ${keyOf(s)}: ${causesOf(s).join(" ") || whereIs(s)}`),
         ...(all > shards.length ? [`And ${figure(all - shards.length)} more.`] : []),
         ...(trouble === "slow" ? ["Nobody serves a shard while it starts or stops."] : []),
       ],
