@@ -54,6 +54,7 @@ type Kit struct {
 	numbers  map[string]sharding.ShardID // by name; nil unless the type is named
 	epoch    uint64                      // the last one given out
 	revision uint64
+	unseen   []*Run // those whose results the test has not got
 
 	// mu guards what handlers touch: runs, and the fields of a Run that say so. It is taken after the worker's lock.
 	mu   sync.Mutex
@@ -61,7 +62,8 @@ type Kit struct {
 }
 
 // New returns a kit for a type with so many numbered shards. Only Config.Handle is required. The kit ignores Health and
-// the settings for connections. When the test ends, it stops the handlers that are left, and waits for them.
+// the settings for connections. When the test ends, it stops the handlers that are left, and waits for them. It
+// then fails the test for each error of a handler that no [Result] has shown.
 func New(t testing.TB, shards int, config worker.Config) *Kit {
 	t.Helper()
 	if shards < 1 || shards > sharding.MaxShards {
@@ -129,7 +131,7 @@ func (k *Kit) Expire() {
 	}
 	k.driver.Disconnect(lease)
 	for _, r := range runs {
-		r.Wait()
+		r.awaitEnd()
 	}
 }
 
@@ -141,7 +143,17 @@ func (k *Kit) close() {
 		r.withdraw()
 	}
 	for _, r := range runs {
-		r.Wait()
+		r.awaitEnd()
+	}
+	var failures []string
+	for _, r := range k.unseen {
+		if r.ended && r.result.Err != nil {
+			failures = append(failures, r.describeEnd()+", and the test has not checked its result")
+		}
+	}
+	k.unseen = nil
+	if len(failures) > 0 {
+		k.t.Fatalf("%s", strings.Join(failures, "\n"))
 	}
 }
 
@@ -204,6 +216,7 @@ func (k *Kit) start(r *Run, in list) *Run {
 	}
 	r.assign(in)
 	r.ready = !k.config.Prepare
+	k.unseen = append(k.unseen, r)
 	k.mu.Lock()
 	k.runs[r.id] = r
 	k.mu.Unlock()

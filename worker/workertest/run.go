@@ -189,6 +189,17 @@ func (r *Run) Abort() Result {
 // Wait waits until the handler has ended, and the worker has released the shard.
 func (r *Run) Wait() Result {
 	r.kit.t.Helper()
+	r.awaitEnd()
+	r.markSeen()
+	return r.result
+}
+
+func (r *Run) markSeen() {
+	r.kit.unseen = slices.DeleteFunc(r.kit.unseen, func(other *Run) bool { return other == r })
+}
+
+func (r *Run) awaitEnd() {
+	r.kit.t.Helper()
 	hint := "nothing has told it to stop"
 	r.stuck = r.result.Reason != "" // unless the wait succeeds
 	if r.stuck {
@@ -196,7 +207,6 @@ func (r *Run) Wait() Result {
 	}
 	r.await("ended", hint, func() bool { return r.ended })
 	r.stuck = false
-	return r.result
 }
 
 func (r *Run) hasReturned() bool {
@@ -211,7 +221,7 @@ func (r *Run) require(in list) {
 	switch {
 	case r.hasReturned():
 		r.Wait()
-		r.kit.t.Fatalf("the handler of shard %s has ended (%s)", r.name, r.outcome())
+		r.kit.t.Fatalf("%s", r.describeEnd())
 	case r.list == in:
 	case r.list == preparing:
 		r.kit.t.Fatalf("shard %s is only being prepared: grant it first", r.name)
@@ -220,11 +230,12 @@ func (r *Run) require(in list) {
 	}
 }
 
-func (r *Run) outcome() string {
-	if r.result.Err == nil {
-		return string(r.result.Reason)
+func (r *Run) describeEnd() string {
+	cause := ""
+	if r.result.Err != nil {
+		cause = ": " + r.result.Err.Error()
 	}
-	return fmt.Sprintf("%s: %v", r.result.Reason, r.result.Err)
+	return fmt.Sprintf("the handler of shard %s has ended (%s%s)", r.name, r.result.Reason, cause)
 }
 
 // assign lists the shard with a new epoch.
@@ -296,7 +307,8 @@ func (r *Run) await(what string, hint any, condition func() bool) {
 		case holds:
 			return
 		case r.ended:
-			k.t.Fatalf("the handler of shard %s has ended (%s), and has not %s", r.name, r.outcome(), what)
+			r.markSeen()
+			k.t.Fatalf("%s, and has not %s", r.describeEnd(), what)
 		case late:
 			k.t.Fatalf("the handler of shard %s has not %s within %v: %s", r.name, what, k.Timeout, hint)
 		}

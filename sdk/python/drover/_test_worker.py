@@ -63,6 +63,7 @@ class WorkerKit:
         self._numbers: dict[str, int] = {}  # by name
         self._epoch, self._revision = FIRST_EPOCH, 0
         self._runs: dict[int, HandlerRun] = {}  # those that have not ended
+        self._unseen: dict[HandlerRun, None] = {}  # those whose results the test has not got, in order
         self._worker = _DrivenWorker(self._runs, handle, prepare, keep, linger)
         self.worker: Worker = self._worker
         """For testing requests, with `acquire`. Do not run it."""
@@ -91,19 +92,24 @@ class WorkerKit:
                 run._stop("expired", None)
             self._worker.disconnect(LEASE)
         for run in runs:
-            run.wait()
+            run._await_end()
 
     def close(self) -> None:
-        """Stops the handlers that are left, and waits for them."""
+        """Stops the handlers that are left, and waits for them. Raises for their errors that no result has shown."""
         with self._worker.changed:
             runs = [run for run in self._runs.values() if not run._stuck]
             for run in runs:
                 run._withdraw()
         try:
             for run in runs:
-                run.wait()
+                run._await_end()
         finally:
             self._worker.close(0 if self._runs else self.timeout)
+        failed = [run for run in self._unseen if run._ended and run._error is not None]
+        self._unseen.clear()
+        if failed:
+            lines = (f"{run._describe_end()}, and the test has not checked its result" for run in failed)
+            raise AssertionError("\n".join(lines)) from failed[0]._error
 
     def _start(self, shard: int | str, data: object, listed: _List) -> "HandlerRun":
         if self._worker.closed:
@@ -114,6 +120,7 @@ class WorkerKit:
                 raise ValueError(f"shard {shard} already has a handler: hand it off, or wait for its end")
             run._assign(listed)
             self._runs[run._id] = run
+            self._unseen[run] = None
         run._await("started", lambda: "an earlier one may block the event loop", lambda: hasattr(run, "shard"))
         return run
 
@@ -236,14 +243,18 @@ class HandlerRun:
 
     def wait(self) -> HandlerResult:
         """Waits until the handler has ended, and the worker has released the shard."""
+        self._await_end()
+        self._kit._unseen.pop(self, None)
+        assert self._reason
+        return HandlerResult(self._reason, self._error)
+
+    def _await_end(self) -> None:
         hint = "nothing has told it to stop"
         self._stuck = self._reason is not None  # unless the wait succeeds
         if self._stuck:
             hint = "it must return when it is told to stop, and requests must release the shard"
         self._await("ended", lambda: hint, lambda: self._ended)
         self._stuck = False
-        assert self._reason
-        return HandlerResult(self._reason, self._error)
 
     def _end(self, listed: _List) -> HandlerResult:
         with self._changed:
@@ -315,6 +326,7 @@ class HandlerRun:
                 if condition():
                     return
                 if self._ended:
+                    self._kit._unseen.pop(self, None)
                     raise AssertionError(f"{self._describe_end()}, and has not {what}") from self._error
                 if late:
                     text = f"the handler of shard {self._name} has not {what} within {timeout:g} s"

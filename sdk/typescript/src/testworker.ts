@@ -104,14 +104,17 @@ export class WorkerKit {
     const runs = [...this.#cluster.runs.values()];
     for (const run of runs) run.stop("expired", undefined);
     this.#cluster.disconnect(LEASE_MS);
-    for (const run of runs) await run.wait();
+    for (const run of runs) await run.awaitEnd();
   }
 
-  /** Stops the handlers that are left, and waits for them. */
+  /** Stops the handlers that are left, and waits for them. Throws for their errors that no result has shown. */
   async close(): Promise<void> {
     const runs = [...this.#cluster.runs.values()].filter((run) => !run.stuck);
     for (const run of runs) run.withdraw();
-    for (const run of runs) await run.wait();
+    for (const run of runs) await run.awaitEnd();
+    const errors = [...this.#cluster.unseen].flatMap((run) => run.uncheckedError() ?? []);
+    this.#cluster.unseen.clear();
+    if (errors[0]) throw new Error(errors.map(({ message }) => message).join("\n"), { cause: errors[0].cause });
   }
 
   async #start(shard: number | string, data: unknown, list: List): Promise<HandlerRun> {
@@ -158,6 +161,8 @@ class Cluster implements Driver {
   readonly timeout: () => number;
   /** Those that have not ended. */
   readonly runs = new Map<number, Run>();
+  /** Those whose results the test has not got. */
+  readonly unseen = new Set<Run>();
   /** The last one given out. */
   epoch = FIRST_EPOCH;
   #revision = 0;
@@ -294,21 +299,31 @@ class Run implements HandlerRun {
   }
 
   async wait(): Promise<HandlerResult> {
+    await this.awaitEnd();
+    this.#cluster.unseen.delete(this);
+    return { reason: this.#reason ?? "returned", ...this.#thrown };
+  }
+
+  // The rest is for the kit.
+
+  async awaitEnd(): Promise<void> {
     this.stuck = this.#reason !== undefined; // unless the wait succeeds
     const hint = this.stuck
       ? "it must return when it is told to stop, and requests must release the shard"
       : "nothing has told it to stop";
     await this.#await("ended", () => this.#ended || hint);
     this.stuck = false;
-    return { reason: this.#reason ?? "returned", ...this.#thrown };
   }
 
-  // The rest is for the kit.
+  uncheckedError(): Error | undefined {
+    return this.#ended && this.#thrown ? this.#endedError(", and the test has not checked its result") : undefined;
+  }
 
   start(list: List, ready: boolean): Promise<void> {
     this.#ready = ready;
     this.#assign(list);
     this.#cluster.runs.set(this.id, this);
+    this.#cluster.unseen.add(this);
     return this.#await("started", () => this.shard !== undefined || "an earlier one may still run");
   }
 
@@ -410,7 +425,10 @@ class Run implements HandlerRun {
       this.#cluster.exchange();
       const hint = check();
       if (hint === true) return;
-      if (this.#ended) throw this.#endedError(`, and has not ${what}`);
+      if (this.#ended) {
+        this.#cluster.unseen.delete(this);
+        throw this.#endedError(`, and has not ${what}`);
+      }
       if (late) throw new Error(`the handler of shard ${this.name} has not ${what} within ${timeout} ms: ${hint}`);
       const { setImmediate, setTimeout } = real;
       await new Promise((resolve) => (attempt < 3 ? setImmediate(resolve) : setTimeout(resolve, 1)));
