@@ -50,6 +50,6 @@ export declare class WorkerKit {
     prepare(shard: number | string, data?: unknown): Promise<HandlerRun>;
     /** Lets the worker's lease expire, which loses all its shards, and waits until their handlers have returned. */
     expire(): Promise<void>;
-    /** Stops the handlers that are left, and waits for them. */
+    /** Stops the handlers that are left, and waits for them. Throws for their errors that no result has shown. */
     close(): Promise<void>;
 }

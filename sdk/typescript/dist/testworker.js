@@ -61,15 +61,19 @@ export class WorkerKit {
             run.stop("expired", undefined);
         this.#cluster.disconnect(LEASE_MS);
         for (const run of runs)
-            await run.wait();
+            await run.awaitEnd();
     }
-    /** Stops the handlers that are left, and waits for them. */
+    /** Stops the handlers that are left, and waits for them. Throws for their errors that no result has shown. */
     async close() {
         const runs = [...this.#cluster.runs.values()].filter((run) => !run.stuck);
         for (const run of runs)
             run.withdraw();
         for (const run of runs)
-            await run.wait();
+            await run.awaitEnd();
+        const errors = [...this.#cluster.unseen].flatMap((run) => run.uncheckedError() ?? []);
+        this.#cluster.unseen.clear();
+        if (errors[0])
+            throw new Error(errors.map(({ message }) => message).join("\n"), { cause: errors[0].cause });
     }
     async #start(shard, data, list) {
         const run = this.#cluster.named ? this.#describeName(shard, data) : this.#describeNumber(shard, data);
@@ -113,6 +117,8 @@ class Cluster {
     timeout;
     /** Those that have not ended. */
     runs = new Map();
+    /** Those whose results the test has not got. */
+    unseen = new Set();
     /** The last one given out. */
     epoch = FIRST_EPOCH;
     #revision = 0;
@@ -242,19 +248,27 @@ class Run {
         return this.#end("prepare");
     }
     async wait() {
+        await this.awaitEnd();
+        this.#cluster.unseen.delete(this);
+        return { reason: this.#reason ?? "returned", ...this.#thrown };
+    }
+    // The rest is for the kit.
+    async awaitEnd() {
         this.stuck = this.#reason !== undefined; // unless the wait succeeds
         const hint = this.stuck
             ? "it must return when it is told to stop, and requests must release the shard"
             : "nothing has told it to stop";
         await this.#await("ended", () => this.#ended || hint);
         this.stuck = false;
-        return { reason: this.#reason ?? "returned", ...this.#thrown };
     }
-    // The rest is for the kit.
+    uncheckedError() {
+        return this.#ended && this.#thrown ? this.#endedError(", and the test has not checked its result") : undefined;
+    }
     start(list, ready) {
         this.#ready = ready;
         this.#assign(list);
         this.#cluster.runs.set(this.id, this);
+        this.#cluster.unseen.add(this);
         return this.#await("started", () => this.shard !== undefined || "an earlier one may still run");
     }
     /** Calls the user's handler, and records its end. */
@@ -360,8 +374,10 @@ class Run {
             const hint = check();
             if (hint === true)
                 return;
-            if (this.#ended)
+            if (this.#ended) {
+                this.#cluster.unseen.delete(this);
                 throw this.#endedError(`, and has not ${what}`);
+            }
             if (late)
                 throw new Error(`the handler of shard ${this.name} has not ${what} within ${timeout} ms: ${hint}`);
             const { setImmediate, setTimeout } = real;
