@@ -87,6 +87,24 @@ func TestOnlyAnOperatorsDrainOfAWorkerCanBeStopped(t *testing.T) {
 	})
 }
 
+func TestAShardThatIsNotReadyIsExplainedAsStarting(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleetWithBuiltins(t)
+		a := f.start(f.withPoller("a"))
+		f.settled()
+		f.startPoller("w1", "", func(c *worker.Config) {
+			c.Prepare = true
+			c.Handle = func(ctx context.Context, _ *worker.Shard) error {
+				<-ctx.Done()
+				return nil
+			}
+		})
+		x := operate(t, a, spec.Explain, spec.ShardRequest{Type: "poller", Shard: a.awaitTrouble(t, "slow").Shard})
+		assert.Equal(t, spec.NameStarting, x.Status)
+		assert.Contains(t, x.Delay, "worker w1 has been starting it")
+	})
+}
+
 func TestTheTroublesOfShardsNameTheirCauses(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFleetWithBuiltins(t)

@@ -35,6 +35,7 @@ SHARDS includes those that are STARTING or STOPPING, but not those that it is PR
 An overdue worker has missed a renewal of its lease. A forbidden one does not match the type's rule
 require. METRICS are sums over a worker's shards.
 NOTE says why a worker is unhealthy, or what is wrong with its metrics.
+If a lease has expired in the last hour, a line above the table counts the lost workers.
 
 --problems lists the workers that are overdue or have a NOTE, and those that are draining or
 forbidden but have shards that are not stopping.`,
@@ -75,6 +76,9 @@ func printWorkers(out io.Writer, v spec.WorkersView) (err error) {
 			fmt.Fprintln(out)
 		}
 		fmt.Fprintln(out, client.Printable(top.SummarizeWorkers(t)))
+		if t.Losses != nil {
+			fmt.Fprintln(out, client.Printable(describeLosses(t.Losses)))
+		}
 		if len(t.Workers) == 0 {
 			continue
 		}
@@ -91,6 +95,18 @@ func printWorkers(out io.Writer, v spec.WorkersView) (err error) {
 		}))
 	}
 	return err
+}
+
+func describeLosses(v *spec.WorkerLossesView) string {
+	var names []sharding.NodeID
+	for _, w := range v.Latest {
+		if !slices.Contains(names, w.Name) {
+			names = append(names, w.Name)
+		}
+	}
+	since, _ := time.Parse(time.RFC3339, v.Since) // the node has formatted it
+	return fmt.Sprintf("%s lost since %s, %d not replaced; the latest: %s", command.Counted(v.Count, "worker"),
+		since.Local().Format(time.DateTime), v.Missing, joinNodes(names))
 }
 
 // tellWorkerCounts follows the members, which do not include workers.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/assert"
@@ -97,6 +98,25 @@ func TestWhichWorkersHaveProblems(t *testing.T) {
 	} {
 		assert.False(t, isUntroubled(w), "%+v", w)
 	}
+}
+
+func TestLostWorkersGetOneLine(t *testing.T) {
+	since := time.Date(2027, 1, 8, 20, 0, 0, 0, time.Local)
+	losses := &spec.WorkerLossesView{
+		Count: 3, Since: since.UTC().Format(time.RFC3339), Missing: 1,
+		Latest: []spec.LostWorkerView{{Name: "w2"}, {Name: "w1\n"}, {Name: "w2"}},
+	}
+	var out strings.Builder
+	require.NoError(t, printWorkers(&out, spec.WorkersView{Types: []spec.WorkerTypeView{{Losses: losses}}}))
+	assert.Regexp(t, `^.*\n3 workers lost since 2027-01-08 20:00:00, 1 not replaced; the latest: w2,w1[^,\n]*\n$`,
+		out.String())
+}
+
+func TestExplanationOfAStartingShardSaysThatNobodyServesIt(t *testing.T) {
+	var out strings.Builder
+	v := spec.ExplainView{Type: "poller", Node: "w1", State: "homed", Status: spec.NameStarting, Delay: "it is slow"}
+	require.NoError(t, printExplanation(&out, v, true))
+	assert.Regexp(t, `on worker w1, starting \(nobody serves it yet\), epoch 0\n +delay +it is slow\n`, out.String())
 }
 
 func TestExplanationOfAWorkersShardUsesItsTerms(t *testing.T) {

@@ -84,6 +84,10 @@ func describeRules(v spec.TypeRulesView) (lines []string) {
 		lines = append(lines, fmt.Sprintf("warning: no host matches %q; a comma means \"and\", a semicolon begins the "+
 			"next entry, and drover cluster %s shows the labels", entry, list))
 	}
+	if v.UnmatchedNames > 0 {
+		lines = append(lines, fmt.Sprintf("warning: no worker may run %s; a worker must match the require of both the "+
+			"type and the name, which drover shard list %s shows", command.Counted(v.UnmatchedNames, "name"), v.Type))
+	}
 	if v.ColocateInactive != "" {
 		lines = append(lines, fmt.Sprintf("colocate_with: %s (not in force: %s)", v.ColocateWith, v.ColocateInactive))
 	} else if v.ColocateWith != "" {

@@ -159,6 +159,8 @@ func printExplanation(w io.Writer, v spec.ExplainView, ofWorkers bool) error {
 	switch {
 	case v.Node == "":
 		where = "without an owner (" + v.State + ")"
+	case v.State == spec.NameStarting:
+		where += " (nobody serves it yet)"
 	case v.MissingRole != "":
 		where = fmt.Sprintf("not served: node %s has its state, but lacks the role %[2]s; add %[2]s to its roles, "+
 			"and drain it before you remove the role again", v.Node, v.MissingRole)
@@ -198,7 +200,7 @@ func printExplanation(w io.Writer, v spec.ExplainView, ofWorkers bool) error {
 			{"decided by", decided}, {"verdict", v.Verdict}, {"log index", index},
 			{"record", command.ShortDigest(v.Record)}, {"last plan", v.LastRebalance}, {"deferred", v.Deferred},
 			{"blocked", v.Blocked}, {"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart},
-			{"last failure", failure},
+			{"delay", v.Delay}, {"last failure", failure},
 		} {
 			if line[1] != "" {
 				row("  "+line[0], line[1])

@@ -108,7 +108,9 @@ func (a *rulesAPI) serveRules(_ context.Context, _ transport.Peer, q rulesQuery)
 			return
 		}
 		status, r := s.PlanRule(q.Plan)
-		if v.Types = append(v.Types, typeRulesView(s, q.Plan.Type, status)); r.Code != "" {
+		planned := typeRulesView(s, q.Plan.Type, status)
+		planned.UnmatchedNames = countUnmatchedNames(s.Type(q.Plan.Type), status.Hosts)
+		if v.Types = append(v.Types, planned); r.Code != "" {
 			err = control.ErrorOf(coordinator.Answer{Code: r.Code, Err: r.Detail})
 		}
 	})
@@ -116,6 +118,25 @@ func (a *rulesAPI) serveRules(_ context.Context, _ transport.Peer, q rulesQuery)
 		return nil, err
 	}
 	return json.Marshal(v)
+}
+
+// countUnmatchedNames counts the wanted names whose own rules permit none of some workers. t may be nil.
+func countUnmatchedNames(t *metadata.Type, workers []sharding.NodeID) (count int) {
+	if t == nil {
+		return 0
+	}
+	matched := make([]bool, len(t.Classes()))
+	for class := range matched {
+		matched[class] = slices.ContainsFunc(workers, func(w sharding.NodeID) bool {
+			return t.Node(t.Newest(w)).InClass(class)
+		})
+	}
+	for i := range uint32(len(t.Items())) {
+		if t.Wanted(i) && !matched[t.ClassOf(i)] {
+			count++
+		}
+	}
+	return count
 }
 
 func rulesView(s *metadata.State) spec.RulesView {

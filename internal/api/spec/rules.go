@@ -89,6 +89,8 @@ type TypeRulesView struct {
 	BelowCount int `json:"belowCount,omitempty"`
 	// Unmatched are the entries of Prefer that no host matches.
 	Unmatched []string `json:"unmatched,omitempty"`
+	// UnmatchedNames counts the names, other than paused ones, that none of Hosts may run. Only SetRule has it.
+	UnmatchedNames int `json:"unmatchedNames,omitempty"`
 	// RequireDrift and PreferDrift list the nodes whose files have another value.
 	RequireDrift []FiledView `json:"requireDrift,omitempty"`
 	PreferDrift  []FiledView `json:"preferDrift,omitempty"`

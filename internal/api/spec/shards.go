@@ -188,7 +188,8 @@ type RegionView struct {
 type ExplainView struct {
 	Type  sharding.TypeName `json:"type"`
 	Shard sharding.ShardID  `json:"shard" unless:"name"`
-	// A named shard has Name instead of Shard. Status is its NameView.State, and Require its rule.
+	// A named shard has Name instead of Shard. Status is its NameView.State, and Require its rule. A numbered
+	// shard has a Status only while a worker is starting it.
 	Name    string `json:"name,omitempty"`
 	Status  string `json:"status,omitempty"`
 	Require string `json:"require,omitempty"`

@@ -312,6 +312,24 @@ func TestDrainMovesEveryClassThatCanMove(t *testing.T) {
 	assert.Equal(t, 189, r.running())
 }
 
+func TestANameThatCannotLeaveAForbiddenWorkerIsNotCalledMoving(t *testing.T) {
+	for zone, want := range map[string]string{
+		"us":   `no available worker matches both its require = "zone=eu" and that of the type`,
+		"mars": "it cannot leave worker w0001",
+	} {
+		r := newNamedRig(t, nil, "eu", "us")
+		r.put(items("eu", 1, "zone=eu")...)
+		r.run(time.Second)
+		rule := protocol.SetRule{Type: "t", Rule: protocol.RuleRequire, Selectors: []string{"zone=" + zone}}
+		rule.Force = true
+		require.Empty(t, r.ask(SetRule{rule}).Err)
+		r.run(time.Minute)
+		o := r.m.Obstacles("t", 0)
+		assert.Contains(t, o.Blocked, want)
+		assert.Equal(t, `worker w0001 has it and does not match require = "zone=`+zone+`"`, o.Violation)
+	}
+}
+
 func TestRepliesDescribeOnlyNewGrants(t *testing.T) {
 	r := newNamedRig(t, nil, "us")
 	w, list := r.workers[0], items("n", 1000, "")

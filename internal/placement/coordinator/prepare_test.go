@@ -70,6 +70,17 @@ func TestMapNamesNoWorkerThatIsStillStarting(t *testing.T) {
 	assert.InDelta(t, 240, took.Seconds(), 10, "a new leader begins worker.prepare_timeout again")
 }
 
+func TestAShardThatMovesWhileItStartsIsNotCalledServed(t *testing.T) {
+	r, owner, target := newPreparingRig(t)
+	target.hangs = true
+	r.run(time.Minute)
+	require.True(t, r.record(0).Starting)
+	require.Empty(t, r.ask(MoveShard{Type: "t", To: sharding.NodeID(owner.call.Name)}).Err)
+	r.run(time.Second)
+	assert.Equal(t, "nobody serves it: worker w0002 is still starting it, and worker w0001 prepares to take it over",
+		r.m.Obstacles("t", 0).Blocked)
+}
+
 func TestEndedPreparationStopsNoOwner(t *testing.T) {
 	for name, end := range map[string]func(r *workerRig, target *testWorker){
 		"it fails":          func(_ *workerRig, w *testWorker) { w.loadFails = true },

@@ -110,6 +110,10 @@ func (a *allocator) nextClass(shards []uint32) []uint32 {
 }
 
 func (v *View) unmatched(i uint32) string {
+	if slices.ContainsFunc(v.Slots(), func(n uint32) bool { return v.Node(n).Forbidden && v.Permits(i, n) }) {
+		return fmt.Sprintf("no available worker matches both its require = %q and that of the type: start one, or "+
+			"change one of the rules", v.Item(i).Require)
+	}
 	return fmt.Sprintf("no available worker matches its require = %q: start one, or put the name with another rule",
 		v.Item(i).Require)
 }

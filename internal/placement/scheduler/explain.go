@@ -25,6 +25,9 @@ func (s *Scheduler) Explain(i uint32) string {
 	switch refused := s.refusals.explain(i); {
 	case !s.view.Wanted(i) && shard.Owner == 0:
 		return "it is paused: drover shard resume starts it"
+	case shard.Copying() && s.view.Starting(i):
+		return fmt.Sprintf("nobody serves it: worker %s is still starting it, and worker %s prepares to take it over",
+			owner.Member.Node, s.view.Node(shard.Target).Member.Node)
 	case shard.Copying() && s.view.Fleet != nil:
 		return fmt.Sprintf("it is served until worker %s has prepared it", s.view.Node(shard.Target).Member.Node)
 	case s.waits.shards[i] != nil:
