@@ -249,7 +249,7 @@ var alertCases = []alertCase{
 		cause: func(m *monitored) {
 			m.callsOfWorkers(func(int) string { return `"name":"w","id":"0123456789abcdef","unhealthy":"no disk"` })
 		},
-		allows: []string{"ShardsWithoutOwner"},
+		allows: []string{"ShardsWithoutOwner", "ShardsNotServed"},
 	},
 	{
 		name: "workers-vanish", fires: []string{`WorkersFailing type="` + workerType + `"`, "WorkersLost"},
@@ -271,6 +271,9 @@ var alertCases = []alertCase{
 	}},
 	{name: "stuck-preparation", fires: []string{"PreparationStuck"}, cause: func(m *monitored) {
 		m.standIn(func() string { return `drover_worker_stuck_preparations{type="poller"} 1` })
+	}},
+	{name: "stuck-start", fires: []string{"ShardsNotServed"}, cause: func(m *monitored) {
+		m.standIn(func() string { return `drover_worker_unserved_shards{type="poller"} 1` })
 	}},
 	{name: "load-report", fires: []string{`LoadReportFailing type="counter"`}, cause: func(m *monitored) {
 		m.define("a", "type.counter.load.url=http://"+freeAddress(m.t), `type.counter.load.metrics=["cost"]`)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -117,5 +118,58 @@ func TestTheTroublesOfShardsNameTheirCauses(t *testing.T) {
 		broken.stop()
 		bubble.Sleep(70 * time.Second)
 		assert.Empty(t, a.awaitPollers(t, 12).Troubles)
+	})
+}
+
+func TestShardsInAStuckStartAreDown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleetWithBuiltins(t)
+		a := f.start(f.withPoller("a"))
+		f.settled()
+		first := f.startPoller("w1", "")
+		a.awaitPollers(t, 12)
+		a.awaitSamples(t, `drover_worker_shards{type="poller"} 12`)
+		first.cut.Store(true)
+		f.startPoller("w2", "", func(c *worker.Config) {
+			c.Prepare = true
+			c.Handle = func(ctx context.Context, s *worker.Shard) error {
+				if s.ID() < 10 && s.Take(ctx) == nil {
+					s.Ready()
+				}
+				<-ctx.Done()
+				return nil
+			}
+		})
+		bubble.Sleep(2 * time.Minute)
+		check := func() {
+			plan := operate(t, a, spec.Plan, spec.PlanRequest{})
+			assert.Equal(t, spec.PlanUnsafe, plan.Verdict)
+			assert.Equal(t, []sharding.ShardID{10, 11}, plan.Types[len(plan.Types)-1].Now.Down.First)
+			assert.True(t, strings.Contains(scrape(t, a.addr.HTTP), `drover_worker_unserved_shards{type="poller"} 2`))
+			assert.EqualValues(t, 10, a.awaitTrouble(t, "down").Shard)
+			assert.Equal(t, 2, operate(t, a, spec.Workers, spec.WorkersQuery{}).Types[0].Unserved)
+		}
+		check()
+		require.NoError(t, f.stop(a))
+		a = f.start(a.cfg)
+		f.settled()
+		check()
+	})
+}
+
+func TestARestartedWorkerCountsOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleetWithBuiltins(t)
+		a := f.start(f.withPoller("a"))
+		f.settled()
+		crashed := f.startPoller("w1", "")
+		a.awaitPollers(t, 12)
+		crashed.cut.Store(true)
+		f.startPoller("w1", "")
+		bubble.Sleep(2 * time.Second)
+		v := operate(t, a, spec.Workers, spec.WorkersQuery{}).Types[0]
+		require.Len(t, v.Workers, 2)
+		assert.Equal(t, 1, v.Count)
+		assert.Equal(t, 1, operate(t, a, spec.Members, spec.None{}).Workers[0].Count)
 	})
 }

@@ -62,6 +62,9 @@ type WorkerChanges struct {
 	// Each of these ends the preparation of a Move's Target. The handoff begins, or the move is given up for a Reason.
 	Prepared []Move `cbor:"13,keyasint,omitempty" since:"14"`
 	Aborted  []Move `cbor:"14,keyasint,omitempty" since:"14"`
+
+	// Replaced counts those of the Expired for which a worker with another name has already joined.
+	Replaced uint32 `cbor:"15,keyasint,omitempty" since:"14"`
 }
 
 // JoinedWorker is the registration of a worker. Info.HTTP is its address, for whatever protocol it serves.

@@ -102,7 +102,11 @@ func (a *memberAPI) Members(ctx context.Context) (spec.MembersView, error) {
 	var workers []spec.WorkerCountView
 	for _, t := range a.shardMap.Types() {
 		if a.shardMap.IsWorkerType(t) {
-			workers = append(workers, spec.WorkerCountView{Type: t, Count: len(a.shardMap.Workers(t))})
+			names := map[sharding.NodeID]bool{}
+			for _, w := range a.shardMap.Workers(t) {
+				names[w.Member.Node] = true
+			}
+			workers = append(workers, spec.WorkerCountView{Type: t, Count: len(names)})
 			continue
 		}
 		shards, _ := a.shardMap.Records(t)

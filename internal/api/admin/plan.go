@@ -184,7 +184,7 @@ func (a *planAPI) serveState(ctx context.Context, _ transport.Peer, _ []byte) ([
 		state.Types[s.Type] = plan.TypeChecks{
 			Trust: modules.Policy(s.Type), Shadow: s.Shadow.Findings(), Volatile: isVolatile(a.cfg, a.kinds, s.Type),
 			Entity: entry.Entity, Metrics: entry.Load.Metrics,
-			Failing: shards.Failing + shards.Stuck + shards.Quarantined,
+			Failing: shards.Failing + shards.Stuck + shards.Quarantined, Down: shards.Down,
 		}
 		for _, used := range []protocol.StrategySpec{s.Spec, s.Previous, cmp.Or(s.Shadow, &swap.Shadow{}).Spec} {
 			state.Signatures = append(state.Signatures, modules.Store().Signatures(used.Digest)...)

@@ -126,17 +126,22 @@ func DescribeWorkers(raft *control.Server, name sharding.TypeName) (v spec.Worke
 		if t == nil || !leads {
 			return
 		}
-		err, v.Shards, v.Count = nil, t.NumWanted(), len(all)
+		err, v.Shards = nil, t.NumWanted()
 		if t.Named() {
 			v.Paused = countNames(t) - v.Shards
 		}
 		for i := range t.NumShards() {
 			if t.Owner(i) == 0 && t.Wanted(i) {
 				v.Unowned++
+			} else if t.Wanted(i) && !raft.Machine.ShardServed(name, sharding.ShardID(i)) {
+				v.Unserved++
 			}
 		}
 		v.Losses, v.Troubles = lossesView(raft.Machine.WorkerLosses(t)), troubleViews(raft.Machine, t)
-		for _, w := range all {
+		for k, w := range all {
+			if k == 0 || w.Member.Node != all[k-1].Member.Node {
+				v.Count++
+			}
 			if w.Drained || w.Forbidden && !w.Leaving {
 				v.Excluded++
 			}
@@ -176,7 +181,7 @@ func lossesView(l *metadata.WorkerLosses) *spec.WorkerLossesView {
 }
 
 func troubleViews(m *coordinator.Machine, t *metadata.Type) []spec.TroubleView {
-	troubles := []fleet.Trouble{fleet.Deadly, fleet.Failing, fleet.Unowned, fleet.Slow}
+	troubles := []fleet.Trouble{fleet.Deadly, fleet.Failing, fleet.Unowned, fleet.Down, fleet.Slow}
 	views := make([]spec.TroubleView, len(troubles))
 	for i := range t.NumShards() {
 		shard := sharding.ShardID(i)

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -59,7 +60,7 @@ var summaryTexts = map[Kind]struct{ noun, what, why string }{
 	WorkersUnhealthy: {"worker", "became unhealthy", ""},
 	WorkersHealthy:   {"worker", "became healthy again", ""},
 	ShardsFailed:     {"shard", "failed", explainHint},
-	ShardsFenced:     {"shard", "did not start or stop in time", "The limit is worker.timeout."},
+	ShardsFenced:     {"shard", "did not start or stop in time", ""},
 	ShardsHomed:      {"shard", "got a worker", ""},
 	ShardsMoving:     {"shard", "began to move", ""},
 	ShardsStaying:    {"shard", "did not move", "The target did not prepare it. " + explainHint},
@@ -212,7 +213,13 @@ func (n *Narrator) countChanges(c *protocol.WorkerChanges) {
 		s.Why = "A shard is in quarantine, because the workers that run it keep dying. "
 	}
 	for _, late := range c.TimedOut {
-		n.summaryOf(ShardsFenced, c.Type, grounds{}).countShard(t, leaves(late.Shard))
+		s, i := n.summaryOf(ShardsFenced, c.Type, grounds{}), uint32(late.Shard)
+		s.countShard(t, leaves(late.Shard))
+		s.Why = cmp.Or(s.Why, "The limit is worker.timeout.")
+		if i < t.NumShards() && t.Prepares(t.Owner(i)) {
+			s.Why = "The limit is worker.prepare_timeout for a start on a worker that prepares shards, and otherwise " +
+				"worker.timeout."
+		}
 	}
 	for _, mv := range c.Aborted {
 		x, _ := n.State().Explain(c.Type, mv.Shard)

@@ -3,6 +3,7 @@ package events
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -178,4 +179,23 @@ func TestASummarySaysThatShardsStartedAgainInPlace(t *testing.T) {
 	require.Len(t, told, 1)
 	assert.Equal(t, "1 shard of poller started again on w0.", told[0].Text)
 	assert.NotContains(t, told[0].Why, "no longer available")
+}
+
+func TestATimeoutNamesTheLimitsOfItsWorker(t *testing.T) {
+	for _, prepares := range []bool{false, true} {
+		f := withWorkerType(t)
+		joined := protocol.JoinedWorker{Member: worker(0), Info: protocol.NodeInfo{Prepares: prepares}}
+		f.updateWorkers(0, protocol.WorkerChanges{Joined: []protocol.JoinedWorker{joined}})
+		f.apply(protocol.Entry{Kind: protocol.KindAssignHomes, AssignHomes: &protocol.AssignHomes{
+			Type: "poller", Decision: protocol.Decision{Cause: protocol.CauseOperator},
+			Homes: []protocol.Home{{Owner: worker(0)}},
+		}})
+		f.updateWorkers(60_000, protocol.WorkerChanges{TimedOut: []protocol.ShardEpoch{{Epoch: 1}}})
+		f.updateWorkers(70_000, protocol.WorkerChanges{})
+		all := f.history.After(ID{}).Events
+		last := all[len(all)-1]
+		require.Equal(t, ShardsFenced, last.Kind)
+		assert.Contains(t, last.Why, "worker.timeout")
+		assert.Equal(t, prepares, strings.Contains(last.Why, "worker.prepare_timeout"))
+	}
 }

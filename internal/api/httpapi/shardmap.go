@@ -61,6 +61,9 @@ func (m ShardMap) view(t sharding.TypeName) spec.MapView {
 			case r.State == protocol.Moving, r.State == protocol.Fenced, !r.Target.IsZero():
 				v.Moving = append(v.Moving, spec.TargetView{Shard: r.Shard, To: r.Target.Node})
 			}
+			if r.Starting {
+				v.Starting = append(v.Starting, r.Shard)
+			}
 			v.Homes = append(v.Homes, number(home))
 		}
 	}

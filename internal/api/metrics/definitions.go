@@ -78,6 +78,8 @@ var Definitions = []Definition{
 		[]string{"type", "worker", "metric"}},
 	{"drover_worker_type_load", "The sum of a metric over all shards of a worker type. Leader only.",
 		[]string{"type", "metric"}},
+	{"drover_worker_unserved_shards", "Shards that have been starting or stopping for over a minute. Leader only.",
+		[]string{"type"}},
 	{"drover_worker_preparations", "Shards that a worker loads before it gets them. Leader only.", []string{"type"}},
 	{"drover_worker_stuck_preparations", "Shards whose last preparation has failed or timed out. Leader only.",
 		[]string{"type"}},

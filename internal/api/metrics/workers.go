@@ -87,6 +87,7 @@ func (s scrape) workerFigures(t sharding.TypeName, workers []spec.WorkerView) {
 	if !leads {
 		return
 	}
+	s.gauge("drover_worker_unserved_shards", float64(v.LongDown), string(t))
 	s.gauge("drover_worker_preparations", float64(v.Preparing), string(t))
 	s.gauge("drover_worker_stuck_preparations", float64(v.Stuck), string(t))
 	s.gauge("drover_worker_quarantined_shards", float64(v.Quarantined), string(t))

@@ -43,6 +43,8 @@ type TypeChecks struct {
 	Metrics []string `cbor:"4,keyasint,omitempty"`
 	// Failing counts the shards that real workers fail to run or prepare, unlike simulated ones.
 	Failing int `cbor:"5,keyasint,omitempty"`
+	// Down lists, in order, the shards that real workers have not served for over a lease.
+	Down []sharding.ShardID `cbor:"6,keyasint,omitempty"`
 }
 
 // Encode returns the number of the format, followed by compressed CBOR.

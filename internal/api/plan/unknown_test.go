@@ -161,3 +161,16 @@ func TestShardsThatNeverHadAWorkerAreDown(t *testing.T) {
 		assert.Positive(t, v.Fewest.Nodes, v.Fewest.Reason)
 	}
 }
+
+func TestAQuarantinedShardWithoutAnOwnerIsDown(t *testing.T) {
+	state := edited(t, withWorkers(t, 6, 10, 100), func(s *metadata.State) protocol.Entry {
+		r, _ := s.Shard("poller", 0)
+		grant := []protocol.ShardEpoch{{Epoch: r.Epoch}}
+		changes := []protocol.WorkerChanges{{Type: "poller", Failed: grant, Quarantined: grant}}
+		return protocol.Entry{Kind: protocol.KindUpdateWorkers, UpdateWorkers: &protocol.UpdateWorkers{Types: changes}}
+	})
+	v, err := Run(t.Context(), state, request{}, newTrial(t))
+	require.NoError(t, err)
+	assert.Equal(t, 1, v.Types[1].Now.Down.Count)
+	assert.Equal(t, "unsafe down", outcome(v))
+}

@@ -50,6 +50,9 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 		switch {
 		case !sh.Exists, named != nil && !named.Wanted(uint32(r.Shard)):
 			continue
+		case when == atOnce && t.Workers && s.isStuck(t.Name, r):
+			v.Down.Add(r.Shard)
+			continue
 		case when == atOnce && r.State == protocol.Unassigned && accepted[t.Name] && hasWorker(named, r.Shard):
 			continue
 		case when == withoutQuorum || r.Owner.IsZero() || len(holders) == 0:
@@ -79,6 +82,12 @@ func (s *simulation) inspect(when phase) map[sharding.TypeName]*spec.PlanShardsV
 		}
 	}
 	return views
+}
+
+// isStuck reports whether a shard of a worker type is down, although a simulated worker would run it at once.
+func (s *simulation) isStuck(t sharding.TypeName, r *protocol.ShardRecord) bool {
+	_, down := slices.BinarySearch(s.from.Types[t].Down, r.Shard)
+	return down || r.Owner.IsZero() && s.State.Type(t).Reason(uint32(r.Shard)) == metadata.ReasonQuarantined
 }
 
 // allShards is Shards, and also yields those of worker types that have never had an owner.

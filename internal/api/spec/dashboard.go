@@ -76,6 +76,8 @@ type MapView struct {
 	Homes    []int              `json:"homes"` // by shard: an index into Nodes; -1: it has no home
 	Moving   []TargetView       `json:"moving"`
 	Waiting  []sharding.ShardID `json:"waiting"` // for the node that Homes names
+	// Starting lists the shards that a worker has been granted, and has not reported as running yet.
+	Starting []sharding.ShardID `json:"starting,omitempty"`
 }
 
 // TargetView says where a shard is going.

@@ -236,7 +236,7 @@ type ExplainView struct {
 	FailedOn sharding.NodeID `json:"failedOn,omitempty"`
 	Failure  string          `json:"failure,omitempty"`
 	// Trouble is as in TroubleView. Delay names the worker that has been busy with the shard for over a lease.
-	Trouble string `json:"trouble,omitempty" oneOf:"deadly,failing,unowned,slow"`
+	Trouble string `json:"trouble,omitempty" oneOf:"deadly,failing,unowned,down,slow"`
 	Delay   string `json:"delay,omitempty"`
 }
 

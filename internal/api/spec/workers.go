@@ -34,7 +34,9 @@ type WorkerTypeView struct {
 	Shards  int               `json:"shards"`
 	Unowned int               `json:"unowned"`
 	Paused  int               `json:"paused,omitempty"` // names, which Shards does not count
-	Count   int               `json:"count"`
+	Count   int               `json:"count"`            // a process and its replacement of the same name count once
+	// Unserved counts the shards that have an owner, but are starting or stopping.
+	Unserved int `json:"unserved,omitempty"`
 	// States counts the workers by state. Unhealthy and Overdue ones can be in any.
 	States    map[string]int `json:"states"`
 	Unhealthy int            `json:"unhealthy"`
@@ -65,7 +67,7 @@ type LostWorkerView struct {
 
 // TroubleView counts the shards with one trouble, and lists the first three.
 type TroubleView struct {
-	Trouble string              `json:"trouble" oneOf:"deadly,failing,unowned,slow"`
+	Trouble string              `json:"trouble" oneOf:"deadly,failing,unowned,down,slow"`
 	Count   int                 `json:"count"`
 	Shards  []TroubledShardView `json:"shards"`
 }

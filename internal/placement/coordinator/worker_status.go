@@ -18,6 +18,12 @@ func (m *Machine) ShardTrouble(name sharding.TypeName, shard sharding.ShardID) f
 	return ""
 }
 
+// ShardServed is likewise for fleet.Fleet.Served.
+func (m *Machine) ShardServed(name sharding.TypeName, shard sharding.ShardID) bool {
+	f := m.rounds.fleets[name]
+	return f != nil && f.Served(uint32(shard))
+}
+
 // ShardDelay is likewise for fleet.Fleet.Delay.
 func (m *Machine) ShardDelay(name sharding.TypeName, shard sharding.ShardID) string {
 	if f := m.rounds.fleets[name]; f != nil {

@@ -348,8 +348,9 @@ func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
 		tell(NoteShardsFailed, Warn, n, "shard", "failed", example)
 	}
 	if n := len(c.TimedOut); n > 0 {
-		example := f.Label(uint32(c.TimedOut[0].Shard))
-		tell(NoteShardsTimedOut, Warn, n, "shard", "not started or stopped within worker.timeout", example)
+		i := uint32(c.TimedOut[0].Shard)
+		example := fmt.Sprintf("%s (the limit is %s)", f.Label(i), f.ExceededLimit(i))
+		tell(NoteShardsTimedOut, Warn, n, "shard", "not started or stopped in time", example)
 	}
 	if n := len(c.Aborted); n > 0 {
 		mv := c.Aborted[0]

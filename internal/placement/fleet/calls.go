@@ -52,7 +52,7 @@ func (f *Fleet) Call(now sharding.Instant, who sharding.Member, c *workerapi.Cal
 		seen, s.ahead, f.changed = 0, s.adopted, f.changed || s.adopted
 	}
 	f.changed = f.changed || s.overdue
-	s.late = now.Sub(s.calledAt) > s.lease/2
+	s.late, s.size = now.Sub(s.calledAt) > s.lease/2, f.size
 	s.calledAt, s.overdue, s.lapsed = now, false, now.Sub(s.calledAt) > s.lease
 	if s.ahead {
 		return &workerapi.Reply{State: workerapi.Joining, Detail: aheadDetail}

@@ -110,6 +110,7 @@ func (f *Fleet) changeWorker(now sharding.Instant, n uint32, c *protocol.WorkerC
 		quarantined := f.noteDeath(now, n, s)
 		if f.t.Cluster().Version() >= protocol.VersionOfSafeDefaults {
 			c.Quarantined = append(c.Quarantined, quarantined...)
+			f.countReplacement(n, s, c)
 		}
 		return owned
 	}
@@ -121,6 +122,20 @@ func (f *Fleet) changeWorker(now sharding.Instant, n uint32, c *protocol.WorkerC
 		c.Health = append(c.Health, protocol.SetHealth{Member: s.member, Conditions: conditions})
 	}
 	return 0
+}
+
+// countReplacement counts an expired worker as replaced if the type has grown since its last call.
+func (f *Fleet) countReplacement(n uint32, s *session, c *protocol.WorkerChanges) {
+	if f.size <= s.size || f.t.Node(n).Ends || len(f.t.Namesakes(s.member.Node)) > 1 {
+		return
+	}
+	c.Replaced++
+	f.size--
+	for _, other := range f.sessions { // unordered: each is changed alone
+		if other.size > s.size { // it has counted both the worker and its replacement
+			other.size--
+		}
+	}
 }
 
 // Lost follows a round whose entry has not been applied, and may never be.

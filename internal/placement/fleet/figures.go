@@ -13,6 +13,9 @@ type Figures struct {
 	Load      map[string]float64 // by metric, of all shards; absent while it is unknown
 	LosesLoad bool               // a worker omits a declared metric, or its values are unusable
 
+	Down     []sharding.ShardID // not served for over a lease, although a worker has them or has just failed to
+	LongDown int                // likewise for longDown
+
 	Preparing   int
 	Stuck       int // shards whose last preparation has failed or timed out lately, and that have not started since
 	Quarantined int
@@ -40,6 +43,14 @@ func (f *Fleet) Figures(now sharding.Instant) Figures {
 			v.Stuck++
 		case now.Sub(last.at) < failureMemory && !f.hasRunFor(now, i, healthGrace):
 			v.Failing++
+		}
+	}
+	for i := range uint32(len(f.shards.downSince)) {
+		if f.isDownFor(now, i, f.lease()) {
+			v.Down = append(v.Down, sharding.ShardID(i))
+		}
+		if f.isDownFor(now, i, longDown) {
+			v.LongDown++
 		}
 	}
 	for _, i := range f.Isolated() {

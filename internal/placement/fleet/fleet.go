@@ -55,6 +55,7 @@ type Fleet struct {
 	sessions map[uint32]*session // by slot; exactly the registered workers
 	shards   shards
 	pending  pending
+	size     uint32 // metadata.Type.NumExpected, as of the last change of the workers
 
 	reviewAt       sharding.Instant
 	outage         bool             // as of the last review
@@ -83,6 +84,7 @@ type session struct {
 
 	since    sharding.Instant // it has been registered; a lease before the term, if it is adopted
 	calledAt sharding.Instant // or when the session began
+	size     uint32           // Fleet.size then
 	adopted  bool             // it was registered when the term began
 	claimed  bool             // it has shown that it gets replies, and so has its name
 	overdue  bool             // as of the last review
@@ -115,6 +117,7 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 		t: t, loads: loads, leases: lease.NewLedger(0, lease.Mutations{}), off: off, sessions: map[uint32]*session{},
 		shards: newShards(t.NumShards()), pending: newPending(), changed: true, emptyAt: math.MinInt64,
 	}
+	f.size = t.NumExpected()
 	for _, n := range t.Slots() {
 		s := f.addSession(n, now)
 		s.adopted, s.since = true, min(s.since, now.Add(1-s.lease))
@@ -129,6 +132,7 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 	}
 	copy(f.shards.items, t.Items())
 	f.adoptQuarantines(now)
+	f.adoptDowntimes(now)
 	f.reviewSharedFault(now)
 	if f.followsRestore() {
 		f.Restored(now)
@@ -140,7 +144,7 @@ func (f *Fleet) addSession(slot uint32, now sharding.Instant) *session {
 	state := f.t.Cluster()
 	s := &session{
 		member: state.MemberAt(slot), lease: state.Registration(slot).WorkerLease(), since: now, calledAt: now,
-		index: state.Registration(slot).Index(),
+		index: state.Registration(slot).Index(), size: f.size,
 	}
 	if f.off.Calls {
 		s.claimed, s.since = true, now.Add(-s.lease)
@@ -279,6 +283,9 @@ func (f *Fleet) Outage() bool { return f.outage }
 func (f *Fleet) Applied(now sharding.Instant, c *protocol.WorkerChanges) {
 	if len(f.shards.since) != int(f.t.NumShards()) {
 		f.shards = newShards(f.t.NumShards())
+	}
+	if len(c.Joined)+len(c.Ending)+len(c.Gone)+len(c.Expired) > 0 {
+		f.size = f.t.NumExpected()
 	}
 	if len(c.Gone)+len(c.Expired) > 0 {
 		f.removeSessions(now)

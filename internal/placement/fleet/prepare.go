@@ -73,7 +73,7 @@ func (f *Fleet) failPreparation(now sharding.Instant, i uint32, why string) {
 	p := f.shards.preparations[i]
 	p.abort = why
 	s := f.sessions[p.target]
-	next := f.shards.failures[i].next(now, s.member.Node, why)
+	next := f.recentFailure(now, i).next(now, s.member.Node, why)
 	next.preparing = true
 	if f.blamesWorker(now, s, i, next) {
 		s.health.noteFailure(now, why, len(f.t.UnorderedShardsOf(p.target)), true)

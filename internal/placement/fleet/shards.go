@@ -16,7 +16,7 @@ const (
 	// A shard that has failed is tried again at once, and then after a backoff that doubles from minBackoff.
 	minBackoff = time.Second
 	maxBackoff = time.Minute
-	// failureMemory is how long after its last failure a shard counts as sound again.
+	// failureMemory is how long after its last failure a shard counts as sound again. See recentFailure.
 	failureMemory = 5 * time.Minute
 	// maxFailedOn is how many workers are remembered for a shard that keeps failing.
 	maxFailedOn = 16
@@ -31,6 +31,7 @@ const (
 // shards is what the leader knows of a type's shards, besides the log.
 type shards struct {
 	since        []sharding.Instant // when its start, stop or fence began; 0 if it runs, or has no owner
+	downSince    []sharding.Instant // the earliest of those since it last ran, or 0
 	queued       []sharding.Instant // that may have waited for another until then
 	told         []bool             // its owner has called since it last changed
 	stopAt       []uint64           // see changedAt
@@ -77,7 +78,7 @@ func newShards(n uint32) shards {
 		told: make([]bool, n), metrics: map[string][]level{}, whole: map[string]bool{},
 		queued: make([]sharding.Instant, n), restarts: make([]restart, n), deaths: make([]*deaths, n),
 		items: make([]*metadata.Item, n), stopAt: make([]uint64, n), preparations: map[uint32]*preparation{},
-		ranAt: make([]sharding.Instant, n),
+		ranAt: make([]sharding.Instant, n), downSince: make([]sharding.Instant, n),
 	}
 }
 
@@ -88,7 +89,7 @@ func (s *shards) setSince(i uint32, since sharding.Instant) {
 	if since != 0 {
 		s.inTransit++
 	}
-	s.since[i] = since
+	s.since[i], s.downSince[i] = since, cmp.Or(s.downSince[i], since)
 }
 
 // InTransit returns how many shards are starting or stopping.
@@ -98,6 +99,9 @@ func (f *Fleet) InTransit() int { return f.shards.inTransit }
 func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 	f.followItem(i)
 	f.followPreparation(now, i)
+	if !f.t.Wanted(i) {
+		f.shards.downSince[i] = 0
+	}
 	state, stops := f.t.State(i), f.shards.stopAt[i] > f.t.GrantedAt(i)
 	if state == protocol.Homed && f.t.GrantedAt(i) != f.t.Cluster().Index() || state == protocol.Moving && stops {
 		return // nothing changes for its owner
@@ -208,6 +212,7 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 		}
 		f.shards.restarts[i], f.shards.ranAt[i] = noRestart, cmp.Or(f.shards.ranAt[i], now)
 		f.shards.setSince(i, 0)
+		f.shards.downSince[i] = 0
 		f.noteSurvival(now, s, i)
 	case f.shards.restarts[i] == restartWaits, lost && f.shards.restarts[i] == noRestart && f.startInterval() > 0:
 		f.shards.restarts[i] = restartWaits
@@ -238,7 +243,7 @@ func (f *Fleet) noteFailure(now sharding.Instant, s *session, c *workerapi.Call,
 	if f.shards.failures[i].epoch == f.t.Epoch(i) {
 		return
 	}
-	next, since := f.shards.failures[i].next(now, s.member.Node, reason), f.shards.since[i]
+	next, since := f.recentFailure(now, i).next(now, s.member.Node, reason), f.shards.since[i]
 	s.health.troubledAt = now
 	if f.blamesWorker(now, s, i, next) {
 		s.health.noteFailure(now, reason, len(c.Running), since != 0 && f.shards.listed[i] == failed)
@@ -263,11 +268,22 @@ func reasonOfFailure(c *workerapi.Call) string {
 	return cmp.Or(workerapi.Printable(c.Error), "the worker gave no reason")
 }
 
+// recentFailure returns the last failure of a shard, unless that counts as sound again. An attempt may outlast
+// failureMemory, so the time does not run out during a start, and is longer after a preparation.
+func (f *Fleet) recentFailure(now sharding.Instant, i uint32) failure {
+	last, memory := f.shards.failures[i], failureMemory
+	if last.preparing {
+		memory += f.prepareTimeout() + f.longestPause(last)
+	}
+	starts := f.t.Owner(i) != 0 && f.shards.ranAt[i] == 0
+	if now.Sub(last.at) > memory && !starts {
+		return failure{}
+	}
+	return last
+}
+
 // next returns the failure that follows this one.
 func (last failure) next(now sharding.Instant, worker sharding.NodeID, reason string) failure {
-	if now.Sub(last.at) > failureMemory {
-		last = failure{}
-	}
 	all := slices.DeleteFunc(last.all, func(name sharding.NodeID) bool { return name == worker })
 	all = append(all[max(len(all)+1-maxFailedOn, 0):], worker)
 	return failure{count: last.count + 1, at: now, worker: worker, reason: reason, all: all}
@@ -287,6 +303,14 @@ func (f *Fleet) lastFailure(i uint32) failure {
 		return last
 	}
 	return failure{}
+}
+
+// ExceededLimit returns the setting by which a shard has just timed out.
+func (f *Fleet) ExceededLimit(i uint32) string {
+	if f.lastFailure(i).preparing {
+		return "worker.prepare_timeout"
+	}
+	return "worker.timeout"
 }
 
 // FailedOn returns the name of a shard's last owner if the shard has failed there, or else "".

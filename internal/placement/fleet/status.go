@@ -63,7 +63,7 @@ func (f *Fleet) describeShards(now sharding.Instant, n uint32, w *Status) {
 		owned = append(owned, i)
 		if t.State(i) != protocol.Homed {
 			w.Stopping++
-		} else if f.shards.since[i] != 0 {
+		} else if !f.Served(i) {
 			w.Starting++
 		}
 	}

@@ -99,7 +99,7 @@ func (t *Type) changeWorkers(c *protocol.WorkerChanges) {
 		}
 	}
 	remove(c.Gone, protocol.CauseStopped)
-	losses := t.lossesWith(c.Expired)
+	losses := t.lossesWith(c.Expired, c.Replaced)
 	remove(c.Expired, protocol.CauseLapsed)
 	if len(c.Joined)+len(c.Expired) > 0 {
 		t.recordLosses(losses)

@@ -53,8 +53,17 @@ func (t *Type) numStaying() (n uint32) {
 	return n
 }
 
+// NumExpected counts the workers that are not leaving, and the lost ones that have not been replaced.
+func (t *Type) NumExpected() uint32 {
+	n := t.numStaying()
+	if l := t.Losses(t.cluster.Now()); l != nil {
+		n += l.Missing
+	}
+	return n
+}
+
 // lossesWith returns the record with some workers that are about to be removed. They all count as missing so far.
-func (t *Type) lossesWith(expired []sharding.Member) *WorkerLosses {
+func (t *Type) lossesWith(expired []sharding.Member, replaced uint32) *WorkerLosses {
 	now := t.cluster.Now()
 	old := t.Losses(now)
 	if len(expired) == 0 || t.cluster.version < protocol.VersionOfSafeDefaults {
@@ -65,7 +74,7 @@ func (t *Type) lossesWith(expired []sharding.Member) *WorkerLosses {
 		l = *old
 		l.Latest = slices.Clone(old.Latest)
 	}
-	l.Needed = t.numStaying() + l.Missing
+	l.Needed = max(t.NumExpected(), replaced) - replaced
 	for _, who := range expired {
 		if n, reg := t.Worker(who); reg != nil {
 			l.Count, l.Missing = l.Count+1, l.Missing+1

@@ -109,6 +109,23 @@ tests:
         exp_samples:
           - {labels: '{alertname="DroverPreparationStuck", severity="warning"}', value: 1}
 
+  - name: a shard does not start, and the leader changes
+    interval: 1m
+    input_series:
+      - {series: 'drover_worker_unserved_shards{cluster="c", instance="a", type="poller"}', values: 1x3 stale}
+      - {series: 'drover_worker_unserved_shards{cluster="c", instance="b", type="poller"}', values: _x4 1x5 0x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="DroverShardsNotServed", severity="critical"}', value: 1}
+      - expr: *firing
+        eval_time: 12m
+        exp_samples: []
+
   - name: a worker reports no load
     interval: 1m
     input_series:

@@ -44,6 +44,7 @@ export interface WorkerType {
   type: string;
   shards: number;
   unowned: number;
+  unserved?: number;
   count: number;
   unhealthy: number;
   overdue: number;
@@ -60,7 +61,7 @@ export interface LostWorker {
   shards: number;
 }
 
-export type Trouble = "deadly" | "failing" | "unowned" | "slow";
+export type Trouble = "deadly" | "failing" | "unowned" | "down" | "slow";
 
 export interface TroubledShard {
   /** It is absent if there is a name. */
@@ -181,6 +182,7 @@ export interface ShardMap {
   homes: number[];
   moving: { shard: number; to: string }[];
   waiting: number[];
+  starting?: number[];
 }
 
 export interface ShardRows {

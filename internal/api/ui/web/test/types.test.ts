@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import type { ClusterLoad, Worker, Workers } from "../src/views";
+import type { ClusterLoad, ShardMap, Worker, Workers } from "../src/views";
 import { DESK, Visitor } from "./browser";
 import { CHECKOUT, call, Fleet } from "./fleet";
 import { MARKUP } from "./orders";
@@ -55,6 +55,23 @@ test("workers", async (t) => {
       }
     });
     await visitor.reads("Health and load of workers", /w2 east\s*up\s*1 starting, 2 preparing/);
+  });
+
+  await t.test("a shard that has not started is not served", async (t) => {
+    t.after(() => page.unrouteAll({ behavior: "ignoreErrors" }).then(() => visitor.opens("Placement")));
+    await visitor.amends<ShardMap>("cluster/map?*", (map) => {
+      map.starting = [map.homes.indexOf(map.nodes.indexOf("w1"))];
+    });
+    await visitor.amends<ClusterLoad>("cluster/load", ({ workers = [] }) => {
+      for (const type of workers) {
+        type.unserved = 1;
+        type.troubles = [{ trouble: "down", count: 1, shards: [{ shard: 3, node: "w1" }] }];
+      }
+    });
+    await page.reload();
+    await visitor.reads("Worker w1", "4 shards, 1 starting");
+    await visitor.opens("Overview");
+    await visitor.reads("Summary", /1 shard of counter is down.*Shard 3: It is on worker w1.*Shards served11/);
   });
 
   await t.test("a shard's page offers them in the order of their names", async (t) => {
@@ -209,7 +226,7 @@ test("the overview leads to the cause of a shard's trouble", async (t) => {
     await visitor.reads("Summary", /2 shards of counter kill their workers.*Acme.*5 workers in a row have died/);
     await visitor.reads("Summary", "Shard again: It is on worker w8.");
     await visitor.reads("Summary", /4 shards of counter are slow.*big.*w2 has been preparing it.*And 3 more/);
-    await visitor.reads("Summary", "Nobody serves a shard while it starts or stops.");
+    await visitor.reads("Summary", "Its owner serves a shard while another worker prepares it.");
   });
 
   await t.test("workers that keep dying are reported, although each is replaced", async () => {

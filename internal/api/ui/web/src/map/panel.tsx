@@ -26,7 +26,10 @@ function NodeCard({ name, scene, metrics }: { name: string; scene: Scene; metric
   const standbys = scene.pens.get(penKey(name, true));
   const own = pen?.own ?? 0;
   const coming = (pen?.shards.length ?? 0) - own;
-  const waiting = useMemo(() => pen?.shards.filter((shard) => scene.waiting.has(shard)).length ?? 0, [pen, scene]);
+  const waiting = useMemo(
+    () => pen?.shards.slice(0, pen.own).filter((shard) => scene.waiting.has(shard)).length ?? 0,
+    [pen, scene],
+  );
   const pinned = useMemo(() => [...scene.pinned].filter((shard) => scene.homes[shard] === name).length, [name, scene]);
   const flows = node ? heirs(events, node, type?.name).flows : [];
   const load = node?.load;
@@ -54,7 +57,7 @@ function NodeCard({ name, scene, metrics }: { name: string; scene: Scene; metric
       ))}
       <p class="dim">
         <b class="large">{figure(own)}</b> {own === 1 ? "shard" : "shards"}
-        {waiting > 0 && `, ${waiting === own ? "all" : figure(waiting)} waiting`}
+        {waiting > 0 && `, ${waiting === own ? "all" : figure(waiting)} ${type?.workers ? "starting" : "waiting"}`}
         {coming > 0 && `, ${figure(coming)} incoming`}
         {pinned > 0 && `, ${figure(pinned)} pinned`}
       </p>
@@ -195,7 +198,7 @@ export function MapPanel() {
       )}
       <Scale />
       <p class="legend dim">
-        {Object.entries(LEGEND)
+        {Object.entries(type.workers ? { ...LEGEND, waiting: "starting" } : LEGEND)
           .filter(([look]) => !(type.workers ? ["standby", "came"] : levels ? ["served", "came"] : []).includes(look))
           .map(([look, text]) => (
             <span key={look} data-look={look} aria-hidden="true">

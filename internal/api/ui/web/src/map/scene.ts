@@ -13,7 +13,9 @@ export interface Pen {
 export interface Scene {
   homes: string[];
   pens: Map<string, Pen>;
+  /** The shards that wait for their node, or for their worker to start them. */
   waiting: Set<number>;
+  starting: Set<number>;
   targets: Map<number, string>;
   progress: Map<number, number>;
   pinned: Set<number>;
@@ -52,7 +54,9 @@ export function sceneOf(
   for (const [shard, to] of targets) if (to) penOf(to).shards.push(shard);
   for (const { shard, to } of building) penOf(to, true).shards.push(shard);
   const progress = new Map(copies.filter((m) => m.total > 0).map((m) => [m.shard, progressOf(m)]));
-  return { homes, pens, waiting: new Set(map.waiting), targets, progress, pinned: new Set(pinned) };
+  const starting = new Set(map.starting);
+  const waiting = new Set([...map.waiting, ...starting]);
+  return { homes, pens, waiting, starting, targets, progress, pinned: new Set(pinned) };
 }
 
 const TURNS = ["gap", "node_joined", "node_lost", "drain_begun", "drain_ended", "strategy_set"];
@@ -73,6 +77,7 @@ export function originsOf(events: ClusterEvent[], type: string): Map<number, str
 export function describe(scene: Scene, shard: number): string {
   const home = scene.homes[shard];
   if (!home) return `Shard ${shard} has no owner`;
+  if (scene.starting.has(shard)) return `Shard ${shard} is starting on ${home}`;
   if (scene.waiting.has(shard)) return `Shard ${shard} is waiting for ${home}`;
   if (scene.targets.has(shard))
     return `Shard ${shard} is moving from ${home} to ${scene.targets.get(shard) || "another node"}`;

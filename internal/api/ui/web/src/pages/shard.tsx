@@ -28,6 +28,7 @@ const TROUBLES: Record<string, [text: string, tone: string]> = {
   deadly: ["kills its workers", "bad"],
   failing: ["failing", "bad"],
   unowned: ["waiting", "warn"],
+  down: ["down", "bad"],
   slow: ["slow", "warn"],
 };
 

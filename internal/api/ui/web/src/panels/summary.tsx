@@ -75,7 +75,8 @@ export function Summary() {
     figure(loads.length ? sum(loads.map((load) => load[key] ?? 0)) : null);
   const { types } = overview;
   const ofWorkers = load?.workers ?? [];
-  const shards = [...nodes.filter(serves).map((node) => node.shards), ...ofWorkers.map((t) => t.shards - t.unowned)];
+  const onWorkers = ofWorkers.map((t) => t.shards - t.unowned - (t.unserved ?? 0));
+  const shards = [...nodes.filter(serves).map((node) => node.shards), ...onWorkers];
   const figures = {
     "Nodes up": `${nodes.filter(serves).length} of ${nodes.filter((node) => node.state !== "left").length}`,
     ...(types.some((type) => type.workers) && { Workers: figure(whole ? sum(ofWorkers.map((t) => t.count)) : null) }),

@@ -63,10 +63,16 @@ const TROUBLES: Record<Trouble, { tone: Notice["tone"]; one: string; many: strin
     many: "have no worker",
     next: "If this lasts, start a worker that may run it, or change the rule or the limit.",
   },
+  down: {
+    tone: "bad",
+    one: "is down",
+    many: "are down",
+    next: "If this lasts, read the log of that worker, or restart it.",
+  },
   slow: {
     tone: "busy",
-    one: "is slow to prepare, start or stop",
-    many: "are slow to prepare, start or stop",
+    one: "is slow to prepare",
+    many: "are slow to prepare",
     next: "If this lasts, read the log of that worker, or restart it.",
   },
 };
@@ -89,7 +95,8 @@ function troubledShards({ type, count: workers, troubles = [] }: WorkerType): No
       lines: [
         ...shards.map((s) => `Shard ${keyOf(s)}: ${causesOf(s).join(" ") || whereIs(s)}`),
         ...(all > shards.length ? [`And ${figure(all - shards.length)} more.`] : []),
-        ...(trouble === "slow" ? ["Nobody serves a shard while it starts or stops."] : []),
+        ...(trouble === "down" ? ["Nobody serves a shard while it starts or stops."] : []),
+        ...(trouble === "slow" ? ["Its owner serves a shard while another worker prepares it."] : []),
       ],
       next,
       links: [
