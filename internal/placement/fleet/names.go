@@ -21,7 +21,7 @@ func (f *Fleet) Grow() {
 	s.since, s.queued, s.told = metadata.Grown(s.since, n), metadata.Grown(s.queued, n), metadata.Grown(s.told, n)
 	s.listed, s.restarts = metadata.Grown(s.listed, n), metadata.Grown(s.restarts, n)
 	s.deaths, s.items, s.stopAt = metadata.Grown(s.deaths, n), metadata.Grown(s.items, n), metadata.Grown(s.stopAt, n)
-	s.ranAt = metadata.Grown(s.ranAt, n)
+	s.ranAt, s.downSince = metadata.Grown(s.ranAt, n), metadata.Grown(s.downSince, n)
 	for name, levels := range s.metrics { // unordered: each is changed alone
 		s.metrics[name] = metadata.Grown(levels, n)
 	}
