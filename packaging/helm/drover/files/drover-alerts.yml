@@ -179,6 +179,18 @@ groups:
           description: '{{ $value }} workers get no shards while a healthy one can take them.'
           runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#workers-are-unhealthy
 
+      - alert: DroverShardsNotServed
+        expr: max by (cluster, type) (last_over_time(drover_worker_unserved_shards[2m])) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Shards of {{ $labels.type }} in {{ $labels.cluster }} are down.
+          description: >-
+            Nobody serves {{ $value }} shards, because their workers do not finish starting or stopping them.
+            The dashboard and `drover cluster plan` name them.
+          runbook_url: https://github.com/droverhq/drover/blob/main/docs/operations/recovery.md#a-shard-is-not-served
+
       - alert: DroverWorkersLost
         expr: sum by (cluster, type) (increase(drover_worker_expiries_total[30m])) > 0
         for: 1m
