@@ -56,7 +56,7 @@ func (t *Type) numStaying() (n uint32) {
 // NumExpected counts the workers that are not leaving, and the lost ones that have not been replaced.
 func (t *Type) NumExpected() uint32 {
 	n := t.numStaying()
-	if l := t.Losses(t.cluster.Now()); l != nil {
+	if l := t.Losses(t.cluster.now); l != nil {
 		n += l.Missing
 	}
 	return n
@@ -64,7 +64,7 @@ func (t *Type) NumExpected() uint32 {
 
 // lossesWith returns the record with some workers that are about to be removed. They all count as missing so far.
 func (t *Type) lossesWith(expired []sharding.Member, replaced uint32) *WorkerLosses {
-	now := t.cluster.Now()
+	now := t.cluster.now
 	old := t.Losses(now)
 	if len(expired) == 0 || t.cluster.version < protocol.VersionOfSafeDefaults {
 		return old
@@ -78,7 +78,7 @@ func (t *Type) lossesWith(expired []sharding.Member, replaced uint32) *WorkerLos
 	for _, who := range expired {
 		if n, reg := t.Worker(who); reg != nil {
 			l.Count, l.Missing = l.Count+1, l.Missing+1
-			l.Latest = append(l.Latest, LostWorker{who.Node, now, reg.Info.Zone, uint32(len(t.ShardsOf(n)))})
+			l.Latest = append(l.Latest, LostWorker{who.Node, now, reg.Info.Zone, uint32(len(t.currentIndex().bySlot[n]))})
 		}
 	}
 	if len(l.Latest) == 0 {
