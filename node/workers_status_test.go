@@ -100,7 +100,7 @@ func TestAShardThatIsNotReadyIsExplainedAsStarting(t *testing.T) {
 				return nil
 			}
 		})
-		x := operate(t, a, spec.Explain, spec.ShardRequest{Type: "poller", Shard: a.awaitTrouble(t, "slow").Shard})
+		x := operate(t, a, spec.Explain, spec.ShardRequest{Type: "poller", Shard: a.awaitTrouble(t, "down").Shard})
 		assert.Equal(t, spec.NameStarting, x.Status)
 		assert.Contains(t, x.Delay, "worker w1 has been starting it")
 	})

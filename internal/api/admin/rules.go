@@ -122,7 +122,7 @@ func (a *rulesAPI) serveRules(_ context.Context, _ transport.Peer, q rulesQuery)
 
 // countUnmatchedNames counts the wanted names whose own rules permit none of some workers. t may be nil.
 func countUnmatchedNames(t *metadata.Type, workers []sharding.NodeID) (count int) {
-	if t == nil {
+	if t == nil || len(t.Slots()) == 0 { // then no rule is at fault
 		return 0
 	}
 	matched := make([]bool, len(t.Classes()))

@@ -27,8 +27,8 @@ func digestOf(grants []workerapi.Grant) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:16])
 }
 
-// expand fills in the running shards of a call with a digest. It reports false unless they are those that the worker is
-// to run now.
+// expand fills in the running shards of a call with a digest. It reports false unless they are those that the worker
+// is to run now.
 func (f *Fleet) expand(who sharding.Member, c *workerapi.Call) bool {
 	n, s := f.sessionOf(who)
 	if s == nil {
@@ -49,7 +49,8 @@ func (f *Fleet) expand(who sharding.Member, c *workerapi.Call) bool {
 	return digestOf(c.Running) == c.Digest
 }
 
-// abbreviate gives a digest to a reply that only confirms what its worker runs. If the call had it, the list is omitted.
+// abbreviate gives a digest to a reply that only confirms what its worker runs. If the call had it, the list is
+// omitted.
 func (f *Fleet) abbreviate(c *workerapi.Call, r *workerapi.Reply) {
 	switch {
 	case len(r.Run) == 0 || len(r.Stop)+len(r.Prepare) > 0 || !slices.Equal(r.Run, c.Running):

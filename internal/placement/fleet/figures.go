@@ -49,7 +49,7 @@ func (f *Fleet) Figures(now sharding.Instant) Figures {
 		if f.isDownFor(now, i, f.lease()) {
 			v.Down = append(v.Down, sharding.ShardID(i))
 		}
-		if f.isDownFor(now, i, longDown) {
+		if f.isDownFor(now, i, max(longDown, f.timeout())) {
 			v.LongDown++
 		}
 	}

@@ -99,7 +99,7 @@ func (f *Fleet) InTransit() int { return f.shards.inTransit }
 func (f *Fleet) ShardChanged(now sharding.Instant, i uint32) {
 	f.followItem(i)
 	f.followPreparation(now, i)
-	if !f.t.Wanted(i) {
+	if !f.t.Wanted(i) || f.t.Owner(i) == 0 && f.FailedOn(i) == "" { // a wait for a worker is no slow start
 		f.shards.downSince[i] = 0
 	}
 	state, stops := f.t.State(i), f.shards.stopAt[i] > f.t.GrantedAt(i)

@@ -24,7 +24,8 @@ const (
 const (
 	// recoveredAfter is how long a failing shard has to run until it is no longer reported.
 	recoveredAfter = time.Minute
-	// longDown is how long a shard is down until it counts for an alert. The handoffs of a deploy must not.
+	// longDown is how long a shard is down until it counts for an alert, or worker.timeout if that is longer. The
+	// handoffs of a deploy must not count.
 	longDown = time.Minute
 )
 
@@ -36,8 +37,8 @@ func (f *Fleet) Served(i uint32) bool {
 // adoptDowntimes treats the shards that are down at the start of a term as long down, since the log has no times.
 func (f *Fleet) adoptDowntimes(now sharding.Instant) {
 	for i := range f.t.NumShards() {
-		if f.t.Wanted(i) && f.t.Epoch(i) != 0 && !f.Served(i) {
-			f.shards.downSince[i] = now.Add(-max(longDown, f.lease()) - 1)
+		if f.t.Wanted(i) && f.t.Owner(i) != 0 && !f.Served(i) {
+			f.shards.downSince[i] = now.Add(-max(longDown, f.timeout(), f.lease()) - 1)
 		}
 	}
 }
