@@ -122,7 +122,7 @@ class Worker:
         self._change_backoff = 0.0  # zero unless the last call of on_change has failed
 
         # Only the private loop uses these.
-        self._requests: dict[type, asyncio.Task[None]] = {}  # the latest Send, and the latest Wait
+        self._requests: dict[object, asyncio.Task[None]] = {}  # the latest Send, and the latest Wait
         self._timer: asyncio.TimerHandle | None = None
         self._quiet_until = -math.inf
         self._detail = ""
