@@ -300,7 +300,7 @@ func TestPolicyLiftsAForbiddenPin(t *testing.T) {
 	assert.Equal(t, "e1", r.owner(0))
 	assert.Equal(t, []uint32{2}, r.m.state.Type("t").Pinned())
 	x, _ := r.m.state.Explain("t", 0)
-	assert.Equal(t, "the policy's Require 1 forbids node us", x.Reason)
+	assert.Equal(t, "the policy's Require 1 forbids worker us", x.Reason)
 }
 
 func TestKeptShardDoesNotReturnToOtherTags(t *testing.T) {
