@@ -262,7 +262,7 @@ func (r *removal) dryRun(cmd *cobra.Command, c *client.Client, asJSON bool) erro
 	}
 	for _, name := range r.nodes { // a plan also finds workers by name, and the real drain does not
 		isNode := slices.ContainsFunc(v.Nodes, func(n spec.PlanNodeView) bool { return n.Name == name })
-		if name != "" && !isNode && !r.workers {
+		if name != "" && !isNode && !r.workers && len(v.Workers) > 0 {
 			return command.WithHint(fmt.Errorf("%s is not a node, but a worker", name),
 				"add --type with its type, which drover cluster workers shows")
 		}
