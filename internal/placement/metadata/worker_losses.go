@@ -78,7 +78,8 @@ func (t *Type) lossesWith(expired []sharding.Member, replaced uint32) *WorkerLos
 	for _, who := range expired {
 		if n, reg := t.Worker(who); reg != nil {
 			l.Count, l.Missing = l.Count+1, l.Missing+1
-			l.Latest = append(l.Latest, LostWorker{who.Node, now, reg.Info.Zone, uint32(len(t.currentIndex().bySlot[n]))})
+			shards := uint32(len(t.currentIndex().bySlot[n]))
+			l.Latest = append(l.Latest, LostWorker{who.Node, now, reg.Info.Zone, shards})
 		}
 	}
 	if len(l.Latest) == 0 {

@@ -1,8 +1,8 @@
 // Package workerapi has the messages between a worker and the cluster, and their limits. The worker library, the HTTP
 // server and the leader share it. docs/workers/protocol.md is its specification.
 //
-// A worker sends one [Call] at a time, to any node, and gets a [Reply] from the leader. Both carry the whole state or its
-// digest, so a lost message needs no recovery.
+// A worker sends one [Call] at a time, to any node, and gets a [Reply] from the leader. Both carry the whole state or
+// its digest, so a lost message needs no recovery.
 package workerapi
 
 import (
