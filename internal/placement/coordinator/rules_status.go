@@ -49,10 +49,7 @@ func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o O
 			}
 		}
 	}
-	o.Violation = t.Violation(i)
-	if o.Blocked != "" { // the log does not show that the scheduler has found no target
-		o.Violation = strings.ReplaceAll(o.Violation, ": it is being moved away", "")
-	}
+	o.Violation = t.Violation(i, o.Blocked != "")
 	if r, owner := m.runs[name], s.MemberAt(t.Owner(i)); r != nil && r.scheduler.Rules().Broken(i, owner) != "" {
 		text := fmt.Sprintf("%s %s has it, and the policy's %s forbids that %[1]s", t.OwnerNoun(), owner.Node,
 			r.scheduler.Rules().Broken(i, owner))

@@ -155,8 +155,9 @@ func (t *Type) rulesStatus(under selector.Rules, confirms bool) (status RulesSta
 	return status
 }
 
-// Violation says which replicas and pins of a shard break require, or returns "".
-func (t *Type) Violation(i uint32) string {
+// Violation says which replicas and pins of a shard break require, or returns "". blocked says that the
+// scheduler has found no target for it, which the log does not show.
+func (t *Type) Violation(i uint32, blocked bool) string {
 	holders := []uint32{t.owner[i]}
 	if c := t.copies[i]; c != nil {
 		for _, store := range without(c.Set, t.cluster.StoreAt(t.owner[i])) {
@@ -170,15 +171,18 @@ func (t *Type) Violation(i uint32) string {
 		if !n.Forbidden {
 			continue
 		}
-		next, ruled := "it is being moved away", t.name
+		next, ruled := ": it is being moved away", t.name
+		if blocked {
+			next = ""
+		}
 		if t.rules.LeadingRequire != "" {
 			ruled = t.rules.ColocateWith
 		}
 		if !n.Drains && (slot != t.owner[i] || !t.Inherited(i)) {
-			next = fmt.Sprintf("it stays until you correct the %s's labels, drain it, or confirm the rule with "+
+			next = fmt.Sprintf(": it stays until you correct the %s's labels, drain it, or confirm the rule with "+
 				"drover cluster set type.%s.require", noun, ruled)
 		}
-		texts = append(texts, fmt.Sprintf("%s %s has it and does not match require = %q: %s", noun, n.Member.Node,
+		texts = append(texts, fmt.Sprintf("%s %s has it and does not match require = %q%s", noun, n.Member.Node,
 			t.rules.require(), next))
 	}
 	if t.belowCount(t.parsed, i, i+1) > 0 {
