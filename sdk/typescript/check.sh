@@ -18,6 +18,7 @@ npm run -s test
 tarball=$(npm pack --silent --pack-destination "$tmp")
 types=$PWD/node_modules/@types
 cp -R template/src template/tsconfig.json test/installed.js page "$tmp"
+cp ../../examples/chat/session.ts "$tmp/src" # it only has to compile
 cd "$tmp"
 echo '{"type":"module"}' >package.json
 npm install --silent --offline --no-audit --no-fund "./$tarball"
