@@ -209,6 +209,8 @@ golden: ## regenerate the golden files and the generated pages of the manual; re
 	$(TEST) ./internal/api/httpapi -run Golden -update
 	$(TEST) ./internal/config -update
 	$(TEST) ./host -run RulesAreDocumented -update
+	$(TEST) ./node -run MetricsAreDocumented -update
+	$(TEST) ./internal/cli -run EveryCommandIsDocumented -update
 	$(TEST) ./internal/cli -run TestComparePage -update-compare
 	$(TEST) ./internal/placement/coordinator ./internal/placement/session ./internal/entity/region \
 		-run 'Scripts|Stories' -rewrite

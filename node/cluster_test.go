@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/api/httpapi"
-	"github.com/droverhq/drover/internal/api/metrics"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
@@ -465,90 +463,6 @@ func testSwap(t *testing.T) {
 	for s := range numShards {
 		c.add(t, accountOn(sharding.ShardID(s)), 1)
 	}
-}
-
-// Each metric of the node is documented, with its type and its labels, and no other is (docs/reference/metrics.md).
-func TestMetricsAreDocumented(t *testing.T) { bubble.Test(t, testMetricsAreDocumented) }
-
-func testMetricsAreDocumented(t *testing.T) {
-	f := newFleet(t)
-	c := f.routed("a")
-	c.Types = append(c.Types, f.keeping("a").Types...)
-	c.Gossip.KeysFile = t.TempDir() + "/gossip.keys"
-	put(t, c.Gossip.KeysFile, []byte(strings.Repeat("A", 32)))
-	c.Backup.To = t.TempDir()
-	a := f.start(c)
-	a.add(t, "x", 1)
-	f.settled()
-	require.Eventually(t, func() bool { return strings.Contains(scrape(t, a.addr.HTTP), "drover_router_depth{") },
-		patience, poll)
-	page := scrape(t, a.addr.HTTP)
-	doc, err := os.ReadFile("../docs/reference/metrics.md")
-	require.NoError(t, err)
-	documented := map[string]string{}
-	for line := range strings.Lines(string(doc)) {
-		cells := strings.Split(strings.ReplaceAll(line, "`", ""), "|")
-		for i := range cells {
-			cells[i] = strings.TrimSpace(cells[i])
-		}
-		if len(cells) > 4 && strings.HasPrefix(cells[1], "drover_") {
-			documented[cells[1]] = strings.TrimSpace(cells[2] + " " + cells[3])
-		}
-	}
-	labels := map[string]string{
-		"drover_coordinator_events_total":    "kind",
-		"drover_strategy_file_changes_total": "type, outcome",
-		"drover_http_requests_total":         "route, status",
-		"drover_http_request_seconds":        "route",
-		"drover_http_handshake_errors_total": "",
-		"drover_http_evicted_total":          "limit",
-		"drover_http_refused_total":          "limit",
-		"drover_http_connections":            "",
-		"drover_http_connections_limit":      "",
-		"drover_watches":                     "",
-		"drover_watches_limit":               "",
-	}
-	for _, d := range metrics.Definitions {
-		labels[d.Name] = strings.Join(d.Labels, ", ")
-	}
-	seen := map[string]bool{}
-	for line := range strings.Lines(page) {
-		name, typ, ok := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "# TYPE "), " ")
-		if !ok || !strings.HasPrefix(line, "# TYPE drover_") {
-			continue
-		}
-		seen[name] = true
-		want, known := documented[name]
-		assert.True(t, known, "%s is not in docs/reference/metrics.md", name)
-		assert.Equal(t, want, strings.TrimSpace(typ+" "+labels[name]), "%s", name)
-	}
-	for name := range documented {
-		_, known := labels[name]
-		assert.True(t, known, "docs/reference/metrics.md has %s, which there is not", name)
-	}
-	for name := range labels {
-		_, known := documented[name]
-		assert.True(t, known, "%s is not in docs/reference/metrics.md", name)
-		// Some are only shown once a connection was refused, with TLS, or on a node that hosts a service.
-		// drover_member_unhealthy needs a fault: see TestACutOffNodeStaysUnhealthyWithoutItsLease.
-		// Those of indexes and feeds need one: see TestFeedIsolatesAFailingChange.
-		// Those of proxy types are in TestProxyLimits, and those of goals in TestGoalOnACluster.
-		// Those of reported load are in TestMetricsReachTheStrategyAndOperators.
-		// Those of worker types are in TestOperatingWorkers.
-		if !strings.Contains(name, "refused") && !strings.HasPrefix(name, "drover_worker") &&
-			!strings.HasPrefix(name, "drover_certificate_") &&
-			name != "drover_member_unhealthy" && !strings.HasPrefix(name, "drover_proxy_") &&
-			!strings.HasPrefix(name, "drover_strategy_goal_") && !strings.HasPrefix(name, "drover_load_") &&
-			!strings.HasPrefix(name, "drover_feed_") && !strings.HasPrefix(name, "drover_index_") &&
-			!strings.HasPrefix(name, "drover_tls_") && !strings.HasPrefix(name, "drover_service_") {
-			assert.True(t, seen[name], "%s is never shown", name)
-		}
-	}
-	assert.Contains(t, page, `drover_asks_total 1`)
-	assert.Contains(t, page, `drover_leader 1`)
-	assert.Contains(t, page, `drover_has_leader 1`)
-	assert.Regexp(t, `drover_request_seconds_count\{outcome="ok",type="\w+"\} 1\n`, page)
-	assert.Contains(t, page, `drover_members{state="up"} 1`)
 }
 
 // Nodes that are all told to end at the same time do not wait for one another until shutdown_timeout.

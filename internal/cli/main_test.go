@@ -2,12 +2,13 @@ package cli
 
 import (
 	"errors"
+	"flag"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/testkit/pagetest"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -83,22 +85,30 @@ func startNodes(env *testscript.Env) error {
 	return nil
 }
 
-// TestEveryCommandIsDocumented holds docs/reference/cli.md against the command tree.
+var update = flag.Bool("update", false, "rewrite the tables of commands in docs/reference/cli.md")
+
+// The tables of docs/reference/cli.md have every command, with the text and in the order of the help.
 func TestEveryCommandIsDocumented(t *testing.T) {
-	data, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "cli.md"))
-	require.NoError(t, err)
+	var rows []pagetest.Row
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
 		assert.NotEmpty(t, cmd.Short, cmd.CommandPath())
-		for _, sub := range cmd.Commands() {
-			walk(sub)
+		for _, section := range slices.Concat(cmd.Groups(), []*cobra.Group{{}}) {
+			for _, sub := range cmd.Commands() {
+				if sub.GroupID == section.ID {
+					walk(sub)
+				}
+			}
 		}
 		if !cmd.HasSubCommands() && !cmd.Hidden {
-			line := "| `" + strings.TrimPrefix(cmd.CommandPath(), "drover ") + "` |"
-			assert.Contains(t, string(data), line, "add the command to the table in docs/reference/cli.md")
+			name := strings.TrimPrefix(cmd.CommandPath(), "drover ")
+			rows = append(rows, pagetest.Row{Key: name, Text: "| `" + name + "` | " + cmd.Short + " |"})
 		}
 	}
 	walk(newRootCommand())
+	// Cobra adds this command when it runs.
+	rows = append(rows, pagetest.Row{Key: "completion", Text: "| `completion` | Generate shell completion |"})
+	require.NoError(t, pagetest.CheckTables("../../docs/reference/cli.md", "| Command | Description |", rows, *update))
 }
 
 // The help of the large groups lists every command under a task, and begins with the everyday ones.

@@ -240,9 +240,6 @@ func TestProblemsAreDocumented(t *testing.T) {
 	}
 	slices.Sort(documented)
 	assert.Equal(t, want, documented)
-	for _, r := range httpapi.Routes() {
-		assert.Contains(t, string(doc), "| `"+r+"` |", "add the route to the table in docs/reference/http.md")
-	}
 }
 
 // A type that is known, of which no host is left, is not said to be among those

@@ -34,6 +34,17 @@ func Routes() []string {
 	return out
 }
 
+// Declarations returns what the reference page shows of each route.
+func Declarations() (out []spec.Route) {
+	for _, r := range routes {
+		out = append(out, spec.Route{
+			Method: r.method, Pattern: r.pattern, Access: r.access,
+			Summary: r.summary, Query: r.query, Status: r.status,
+		})
+	}
+	return out
+}
+
 // Replies gives a value of each type of reply.
 func Replies() []any {
 	var out []any

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -13,7 +14,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/httpapi/httpapitest"
+	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/testkit/pagetest"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -31,6 +35,47 @@ func requireGolden(t *testing.T, file, got string) {
 
 func TestGoldenOpenAPI(t *testing.T) {
 	requireGolden(t, "openapi.json", send(open(t, &httpapitest.Node{}), "GET", "/openapi.json", "").Body.String())
+}
+
+// The tables of docs/reference/http.md have every route as it is declared. A row's key is PATTERN:METHOD.
+func TestGoldenRoutes(t *testing.T) {
+	routes := httpapi.Declarations()
+	slices.SortFunc(routes, func(a, b spec.Route) int {
+		return cmp.Or(cmp.Compare(a.Pattern, b.Pattern), cmp.Compare(a.Method, b.Method))
+	})
+	var rows []pagetest.Row
+	for _, r := range routes {
+		token := cmp.Or(map[spec.Access]string{spec.Public: "none", spec.AnyToken: "any"}[r.Access], r.Access.String())
+		text := pagetest.Markdown(r.Summary) + "." + listParams("Requires", r.Query, true) +
+			listParams("Accepts", r.Query, false)
+		if r.Status != 200 {
+			text += fmt.Sprintf(" Returns %d.", r.Status)
+		}
+		rows = append(rows, pagetest.Row{
+			Key:  r.Pattern + ":" + r.Method,
+			Text: fmt.Sprintf("| `%s %s` | %s | %s |", r.Method, r.Pattern, token, text),
+		})
+	}
+	const page = "../../../docs/reference/http.md"
+	require.NoError(t, pagetest.CheckTables(page, "| Route | Token | Description |", rows, *update))
+}
+
+// listParams returns a sentence with the required or the optional parameters, or "" if there are none.
+func listParams(verb string, params []spec.Param, required bool) string {
+	var names []string
+	for _, p := range params {
+		switch {
+		case p.Required != required:
+		case slices.Contains(p.OneOf, "1") && p.Default != "1":
+			names = append(names, "`?"+p.Name+"=1`")
+		default:
+			names = append(names, "`?"+p.Name+"=`")
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " " + verb + " " + strings.Join(names, ", ") + "."
 }
 
 // TestGoldenReplies sends each route a valid request, and variants of it with one part changed.

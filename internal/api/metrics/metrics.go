@@ -1,6 +1,6 @@
 // Package metrics exports a node's Prometheus metrics. Most are counted by the component that they describe, and read
-// from it at each scrape. To add one, list it in definitions.go, report it in collect.go, and document it in
-// docs/reference/metrics.md.
+// from it at each scrape. To add one, list it in definitions.go, report it in collect.go, and run `make golden`, which
+// updates docs/reference/metrics.md.
 //
 // Goroutines: none. Collect runs on those of the scrape.
 package metrics

@@ -22,7 +22,7 @@ var UpgradeEntities = declare[UpgradeEntitiesRequest, UpgradedView](Route{
 var UpgradeEntity = declare[UpgradeEntityRequest, UpgradedView](Route{
 	Method: "POST", Pattern: "/cluster/entities/{type}/{id}/upgrade", Access: Admin,
 	Audit:   "entity.upgrade",
-	Summary: "Store the upgraded state and entries of a durable entity, or continue to",
+	Summary: "Store the upgraded state and entries of a durable entity, or continue that",
 	Query: []Param{
 		dryRun, onShadow, upgradeRun,
 		{Name: "from", Doc: "the value of from with which an earlier reply has listed it as unfinished"},

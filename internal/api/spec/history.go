@@ -21,7 +21,7 @@ var History = declare[HistoryRequest, HistoryView](Route{
 var Revert = declare[RevertRequest, ChangeView](Route{
 	Method: "POST", Pattern: "/cluster/entities/{type}/{id}/revert", Access: Admin,
 	Audit:   "entity.revert",
-	Summary: "Put a saved state of a durable entity, chosen by one of written_by, to and number",
+	Summary: "Put a saved state of a durable entity, chosen by one of written_by, `to` and `number`",
 	Query: []Param{
 		writtenBy, revertTo, forceRevert, dryRun,
 		{Name: "number", Doc: "of a state in the history"},
@@ -34,7 +34,7 @@ var Revert = declare[RevertRequest, ChangeView](Route{
 var RevertAll = declare[RevertAllRequest, RevertedView](Route{
 	Method: "POST", Pattern: "/cluster/data/{type}/revert", Access: Admin,
 	Audit:    "entity.revert-all",
-	Summary:  "Revert one page of the entities of a type, as written_by, to or to_version chooses",
+	Summary:  "Revert one page of the entities of a type, as written_by, `to` or to_version chooses",
 	Query:    []Param{writtenBy, revertTo, toVersion, forceRevert, deleteCreated, dryRun, idPrefix, afterPage},
 	Problems: administering(problem.Conflict),
 	Timeout:  pageTimeout,

@@ -19,7 +19,7 @@ var Rules = declare[None, RulesView](Route{
 var SetRule = declare[SetRuleRequest, TypeRulesView](Route{
 	Method: "POST", Pattern: "/cluster/types/{type}/rules/{rule}", Access: Admin,
 	Audit:   "cluster.set-rule",
-	Summary: "Change the rule require, prefer or colocate_with of a type, and show what has to move",
+	Summary: "Change the rule `require`, `prefer` or colocate_with of a type, and show what has to move",
 	Query: []Param{
 		{Name: "value", Doc: "a selector; for prefer several, separated by semicolons; for colocate_with a type; " +
 			"omit it to remove the rule"},

@@ -21,7 +21,7 @@ var Stuck = declare[StuckRequest, StuckView](Route{
 var RetryStuck = declare[StuckRequest, RetriedView](Route{
 	Method: "POST", Pattern: "/cluster/stuck/retry", Access: Admin,
 	Audit:    "entity.retry-stuck",
-	Summary:  "Retry the work of one page of stuck entities now; repeat with after until next is empty",
+	Summary:  "Retry the work of one page of stuck entities now; repeat with `after` until `next` is empty",
 	Query:    stuckParams,
 	Problems: []problem.Kind{problem.UnknownType, problem.Unavailable},
 })
