@@ -114,7 +114,7 @@ var eventRoutes = []route{
 		method:   http.MethodGet,
 		pattern:  "/cluster/events",
 		access:   read,
-		summary:  "Stream past and live events as server-sent events; each has the schema Event",
+		summary:  "Stream past and live events as server-sent events; the data of each is an `Event`",
 		query:    []param{{Name: "follow", Doc: "false stops after past events", OneOf: []string{"true", "false"}}},
 		headers:  []param{{Name: spec.LastEventHeader, Doc: "resume after this event; works on any node"}},
 		status:   200,
