@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,7 +22,7 @@ import (
 
 // scrapeStatus is what the example's targets report.
 type scrapeStatus struct {
-	Samples                  map[string]int
+	Samples, Gaps            map[string]int
 	Unscraped, Twice, Missed int
 }
 
@@ -39,7 +40,22 @@ func copyOfExample(t *testing.T, name string) string {
 	return home
 }
 
-// The steps of examples/prometheus/README.md: a scale-out, a deploy, and a dead server.
+// configuredShards returns how many shards are in the configuration of some server of the example.
+func configuredShards(t *testing.T, home string) int {
+	files, err := filepath.Glob(filepath.Join(home, "data-w*", "prometheus.yml"))
+	require.NoError(t, err)
+	jobs, job := map[string]bool{}, regexp.MustCompile(`job_name: \S+`)
+	for _, file := range files {
+		for _, name := range job.FindAllString(readWhole(t, file), -1) {
+			jobs[name] = true
+		}
+	}
+	return len(jobs)
+}
+
+// The steps of examples/prometheus/README.md: a scale-out, a deploy, and a dead server. Every shard is in some server's
+// configuration throughout, and only the dead server leaves a gap before the next one scrapes. A busy machine misses
+// other scrapes by itself, so only -e2e.bounds judges those.
 func TestPrometheusExample(t *testing.T) {
 	beside(t)
 	if _, err := exec.LookPath("prometheus"); err != nil {
@@ -54,7 +70,8 @@ func TestPrometheusExample(t *testing.T) {
 		}
 	}
 	home, env := copyOfExample(t, "prometheus"), fmt.Sprint("TARGETS_PORT=", port)
-	s := startDev(t, home, 1, "--also", env+" go run ./targets", "--worker", env+" ./worker.sh")
+	s := startDev(t, home, 1, "--also", env+" go run ./targets", "--worker", env+" ./worker.sh",
+		"--set", "type.scraper.worker.lease=1m") // so that a pause of the machine ends no lease
 	first, err := strconv.Atoi(s.await(`\[w1\] Prometheus has the PID (\d+)`)[1])
 	require.NoError(t, err)
 
@@ -67,10 +84,14 @@ func TestPrometheusExample(t *testing.T) {
 		group.nodes = append(group.nodes, p)
 		return p
 	}
+	started := false
 	// await waits until just these servers scrape each target once, and none has over a multiple of the mean.
 	await := func(most float64, servers ...string) (status scrapeStatus) {
 		t.Helper()
 		for deadline := time.Now().Add(3 * patience); ; <-time.After(time.Second) {
+			if started {
+				require.Equal(t, 128, configuredShards(t, home), "a shard has no server")
+			}
 			status = scrapeStatus{}
 			err := targets.get("/status", &status)
 			total, fullest := 0, 0
@@ -80,23 +101,29 @@ func TestPrometheusExample(t *testing.T) {
 			ratio := float64(fullest*len(servers)) / float64(total)
 			if status.Unscraped+status.Twice == 0 && ratio <= most &&
 				slices.Equal(slices.Sorted(maps.Keys(status.Samples)), servers) {
-				t.Logf("%v: the fullest has %.2f of the mean; %d scrapes were missed", servers, ratio, status.Missed)
+				t.Logf("%v: the fullest has %.2f of the mean; %d scrapes were missed, in gaps %v",
+					servers, ratio, status.Missed, status.Gaps)
 				return status
 			}
 			require.True(t, time.Now().Before(deadline), "want %v, and have %+v (%v)", servers, status, err)
 		}
 	}
-	await(3, "w1", "w2", "w3")
+	require.Empty(t, await(3, "w1", "w2", "w3").Gaps)
+	started = true
 	old := start("w4")
 	before := await(1.15, "w1", "w2", "w3", "w4")
+	require.Empty(t, before.Gaps, "the scale-out has missed scrapes")
 
 	start("w5")
 	old.terminate()
 	after := await(4, "w1", "w2", "w3", "w5")
-	if *bounds { // a busy machine misses scrapes by itself
+	require.Empty(t, after.Gaps, "the deploy has missed scrapes")
+	if *bounds {
 		require.Equal(t, before.Missed, after.Missed)
 	}
 
 	require.NoError(t, syscall.Kill(first, syscall.SIGKILL))
-	await(3, "w2", "w3", "w5")
+	gaps := await(3, "w2", "w3", "w5").Gaps
+	delete(gaps, "w1")
+	require.Empty(t, gaps, "a surviving server has handed off with a gap")
 }

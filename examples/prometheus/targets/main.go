@@ -25,18 +25,29 @@ func samples(target int) int { return 20 + 4000/(target+4) }
 type targets struct {
 	address string
 
-	mu     sync.Mutex
-	last   [count]time.Time
-	by     [count]map[string]time.Time // the last scrape by each server
-	missed int
+	mu      sync.Mutex
+	last    [count]visit
+	by      [count]map[string]time.Time // the last scrape by each server
+	gaps    [count]map[string]int       // see status.Gaps
+	scrapes int
+	missed  int
 }
 
-// status describes the last two intervals, except that Missed counts from the start.
+// visit is a scrape of a target.
+type visit struct {
+	server string
+	at     time.Time
+	number int // among the scrapes of all targets
+}
+
+// status describes the last two intervals, except that Missed and Gaps count from the start.
 type status struct {
 	Samples   map[string]int `json:"samples"` // by server
 	Unscraped int            `json:"unscraped"`
 	Twice     int            `json:"twice"`
 	Missed    int            `json:"missed"`
+	// Gaps counts the scrapes that were missed after one server had stopped and before the next began, by the former.
+	Gaps map[string]int `json:"gaps"`
 }
 
 // list serves Prometheus's HTTP service discovery.
@@ -56,24 +67,37 @@ func (t *targets) scrape(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	t.mu.Lock()
-	if t.by[i] == nil {
-		t.by[i] = map[string]time.Time{}
-	} else {
-		t.missed += max(int(time.Since(t.last[i]).Round(interval)/interval)-1, 0)
-	}
-	t.last[i] = time.Now()
-	t.by[i][r.FormValue("server")] = t.last[i]
-	t.mu.Unlock()
+	t.note(i, r.FormValue("server"))
 	for k := range samples(i) {
 		fmt.Fprintf(w, "app_requests_total{path=\"/%d\"} 1\n", k)
 	}
 }
 
+// note records a scrape of target i.
+func (t *targets) note(i int, server string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.scrapes++
+	last, now := t.last[i], visit{server, time.Now(), t.scrapes}
+	if t.by[i] == nil {
+		t.by[i], t.gaps[i] = map[string]time.Time{}, map[string]int{}
+	} else {
+		intervals := int(now.at.Sub(last.at).Round(interval) / interval)
+		t.missed += max(intervals-1, 0)
+		// While the machine stalls, no target is scraped, so a gap is also measured in rounds of scrapes.
+		rounds := (now.number - last.number + count/2) / count
+		if gap := min(intervals, rounds) - 1; gap > 0 {
+			t.gaps[i][last.server] += gap
+		}
+		delete(t.gaps[i], server) // it was late, and had not stopped
+	}
+	t.last[i], t.by[i][server] = now, now.at
+}
+
 func (t *targets) status() status {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := status{Samples: map[string]int{}, Missed: t.missed}
+	s := status{Samples: map[string]int{}, Missed: t.missed, Gaps: map[string]int{}}
 	for i, servers := range t.by {
 		recent := 0
 		for server, at := range servers {
@@ -81,6 +105,9 @@ func (t *targets) status() status {
 				s.Samples[server] += samples(i)
 				recent++
 			}
+		}
+		for server, n := range t.gaps[i] {
+			s.Gaps[server] += n
 		}
 		s.Unscraped += max(1-recent, 0)
 		s.Twice += max(recent-1, 0)
