@@ -89,8 +89,12 @@ func TestPrometheusExample(t *testing.T) {
 			free = free && claim(port+i)
 		}
 	}
+	linger := "LINGER=" // the example's own
+	if !*bounds {
+		linger += "40s" // beside other tests, a new server may take over 15 s to scrape
+	}
 	home, env := copyOfExample(t, "prometheus"), fmt.Sprint("TARGETS_PORT=", port)
-	s := startDev(t, home, 1, "--also", env+" go run ./targets", "--worker", env+" ./worker.sh",
+	s := startDev(t, home, 1, "--also", env+" go run ./targets", "--worker", env+" "+linger+" ./worker.sh",
 		"--set", "type.scraper.worker.lease=1m") // so that a pause of the machine ends no lease
 	first, err := strconv.Atoi(s.await(`\[w1\] Prometheus has the PID (\d+)`)[1])
 	require.NoError(t, err)
@@ -98,7 +102,7 @@ func TestPrometheusExample(t *testing.T) {
 	targets, group := &node{c: s.c, name: "targets", http: fmt.Sprint("127.0.0.1:", port)}, newCluster(t)
 	start := func(name string) *node {
 		p, cmd := &node{c: group, name: name, dir: t.TempDir()}, exec.Command("./worker.sh", name)
-		cmd.Dir, cmd.Env = home, append(os.Environ(), env, "DROVER="+drover, "DROVER_ADDRESS="+s.http)
+		cmd.Dir, cmd.Env = home, append(os.Environ(), env, linger, "DROVER="+drover, "DROVER_ADDRESS="+s.http)
 		p.spawn(cmd)
 		t.Cleanup(func() { syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
 		group.nodes = append(group.nodes, p)

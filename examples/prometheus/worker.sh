@@ -11,7 +11,7 @@ prometheus --config.file="$DIR/prometheus.yml" --storage.tsdb.path="$DIR" --web.
 server=$!
 echo "Prometheus has the PID $server, and is at http://$SERVER/targets"
 
-"${DROVER:-../../bin/drover}" worker run scraper --hook --linger 15s --load ./load.sh \
+"${DROVER:-../../bin/drover}" worker run scraper --hook --linger "${LINGER:-15s}" --load ./load.sh \
 	--health 'curl -fs "$SERVER/-/ready"' -- ./hook.sh &
 worker=$!
 
