@@ -98,7 +98,7 @@ tests() {
 }
 
 lint() {
-	if cargo clippy --version >/dev/null 2>&1 || missing "clippy and rustfmt"; then
+	if have_rust && { cargo clippy --version >/dev/null 2>&1 || missing "clippy and rustfmt"; }; then
 		rustfmt --edition 2021 --check rust/src/lib.rs rust/tests/*.rs rust/conformance/lib.rs rust/template/src/lib.rs
 		project rust
 		(cd "$scratch/rust" && cargo clippy --quiet --offline --workspace --all-targets -- -D warnings)

@@ -35,6 +35,7 @@ pub fn log(level: Level, text: &str) {
 macro_rules! export {
     ($service:path) => {
         #[cfg(not(target_arch = "wasm32"))]
+        #[allow(dead_code)] // Rust 1.63 counts nothing as used that only an unnamed constant uses
         const _: fn() = || drop($service());
 
         #[cfg(target_arch = "wasm32")]
