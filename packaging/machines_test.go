@@ -236,7 +236,7 @@ func (c *computer) group() string { return fmt.Sprintf("drover-packaging-%d-%s",
 func (c *computer) start(target string) {
 	c.t.Helper()
 	group := c.group()
-	script := `for top in $(awk '$9 == "cgroup2" || /name=systemd/ {print $5}' /proc/self/mountinfo); do
+	script := `for top in $(awk '/ - cgroup2 |name=systemd/ {print $5}' /proc/self/mountinfo); do
 			mkdir $top/` + group + `
 			echo $$ > $top/` + group + `/cgroup.procs
 		done
@@ -263,7 +263,7 @@ func (c *computer) powerOff() {
 	}
 	c.nspawn.Wait()
 	os.Remove(path)
-	_ = do(`for top in $(awk '$9 == "cgroup2" || /name=systemd/ {print $5}' /proc/self/mountinfo); do
+	_ = do(`for top in $(awk '/ - cgroup2 |name=systemd/ {print $5}' /proc/self/mountinfo); do
 		find $top/` + c.group() + ` -depth -type d -exec rmdir {} +
 	done`)
 }

@@ -27,8 +27,9 @@ jobs:
     timeout-minutes: 150
     container:
       image: golang:1.26.8-bookworm
-      # Tests create namespaces, loop devices and containers, and leave orphans for an init process to reap.
-      options: --privileged --init
+      # Tests create namespaces, loop devices and containers, leave orphans for an init process to reap, and keep their
+      # files in /dev/shm.
+      options: --privileged --init --shm-size=4g
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -52,6 +53,8 @@ jobs:
             /go/pkg/mod
             ~/.cache/go-build
             ~/.cache/golangci-lint
+      - name: Create loop devices, because a container does not see those that the kernel adds after its start
+        run: for i in $(seq 0 63); do [ -e "/dev/loop$i" ] || mknod -m 660 "/dev/loop$i" b 7 "$i"; done
       - run: .ci/run "$CHECK"
         env:
           CHECK: ${{ matrix.check }}

@@ -10,6 +10,7 @@ permissions: {}
 
 env:
   VERSION: ${{ github.ref_name }}
+  REGISTRY: ${{ vars.CONTAINER_REGISTRY }}
 
 jobs:
   tiers:
@@ -32,6 +33,9 @@ jobs:
         run: |
           grep -qxF "const Release = \"${VERSION%-rc.*}\"" internal/base/buildinfo/buildinfo.go ||
             { echo "$VERSION is not the Release in internal/base/buildinfo: tag another commit"; exit 1; }
+      - name: Check the registry, which the image needs only after all tiers
+        run: |
+          : "${REGISTRY:?set the repository variable CONTAINER_REGISTRY to the host of the GitHub container registry}"
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version-file: go.mod
@@ -59,15 +63,11 @@ jobs:
     permissions:
       contents: read
       packages: write
-    env:
-      REGISTRY: ${{ vars.CONTAINER_REGISTRY }}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - run: |
-          : "${REGISTRY:?set the repository variable CONTAINER_REGISTRY to the host of the GitHub container registry}"
-          docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+      - run: docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
         env:
           TOKEN: ${{ github.token }}
       # The Dockerfile cross-compiles, so no emulator is needed.
