@@ -49,6 +49,7 @@ func startDev(t *testing.T, home string, nodes int, args ...string) *devSession 
 	defer log.Close()
 	s.dev = exec.Command(drover, append([]string{"dev"}, args...)...)
 	s.dev.Dir, s.dev.Stdout, s.dev.Stderr = home, log, log
+	s.dev.Env = append(os.Environ(), "DROVER_CA_FILE=/of/another/cluster.pem") // as after install.md
 	s.dev.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	require.NoError(t, s.dev.Start())
 	t.Cleanup(func() {

@@ -235,9 +235,18 @@ func (s *session) rebuild(ctx context.Context) (done []task, ok bool, err error)
 func (s *session) shell(t task, label string) launch.Config {
 	return launch.Config{
 		Command: []string{"sh", "-c", t.line}, Dir: t.dir, Output: s.console.outputOf(label),
-		Env: []string{"DROVER=" + s.drover, "DROVER_ADDRESS=" + s.address(), "PYTHONUNBUFFERED=1",
-			"PYTHONDONTWRITEBYTECODE=1", "DROVER_DEV=1"},
+		Env: append(s.clientEnv(), "DROVER="+s.drover, "PYTHONUNBUFFERED=1", "PYTHONDONTWRITEBYTECODE=1",
+			"DROVER_DEV=1"),
 	}
+}
+
+// clientEnv points a process at these nodes. The CA of another cluster would make it use HTTPS.
+func (s *session) clientEnv() []string {
+	env := []string{"DROVER_ADDRESS=" + s.address()}
+	if !s.file.HTTP.HasTLS() {
+		env = append(env, "DROVER_CA_FILE=")
+	}
+	return env
 }
 
 // install installs the packages of a task's directory, if it has none yet.
@@ -491,7 +500,7 @@ func (s *session) change(ctx context.Context, args ...string) bool {
 func (s *session) output(ctx context.Context, args ...string) (string, error) {
 	var output bytes.Buffer
 	err := launch.Run(ctx, launch.Config{
-		Command: append([]string{s.drover}, args...), Env: []string{"DROVER_ADDRESS=" + s.address()}, Output: &output,
+		Command: append([]string{s.drover}, args...), Env: s.clientEnv(), Output: &output,
 	})
 	if err != nil && output.Len() > 0 {
 		return "", errors.New(strings.TrimSpace(output.String()))
