@@ -149,6 +149,9 @@ func (g *guard) checkWith(tokens *tokenSet, c *call, need access) *problem.Error
 			Kind:   problem.Forbidden,
 			Detail: "the client token allows only /entities, /indexes, /batches, /shards and /cluster/map/{type}",
 		}
+		if tokens.scopes[given] != nil {
+			p.Detail = "the token's scope does not allow this request"
+		}
 		if need == read {
 			p.Hint = "use the read token or the admin token"
 		} else if c.route != nil && c.route.pattern == routerPattern {

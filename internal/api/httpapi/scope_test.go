@@ -116,6 +116,15 @@ func TestScopeSpellings(t *testing.T) {
 	}
 }
 
+// The refusal must not offer routes that the token cannot use either.
+func TestScopedTokenOnAnOperatorsRoute(t *testing.T) {
+	s := open(t, &httpapitest.Node{})
+	s.SetTokens(tokensWith(config.Scope{Work: true}))
+	w := send(s, "GET", "/cluster/members", "", "Authorization", "Bearer "+scopedToken)
+	assert.Equal(t, 403, w.Code)
+	assert.NotContains(t, w.Body.String(), "/entities")
+}
+
 func TestWatchEndsWithItsScope(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, quietStreams{&httpapitest.Node{}})
