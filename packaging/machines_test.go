@@ -172,6 +172,7 @@ func boot(t *testing.T, names ...string) *network {
 	require.NoError(t, os.MkdirAll(filepath.Join(n.dir, "bin"), 0o755))
 	n.command("ssh", `host=$1
 shift
+umask 022
 exec nsenter --all --target "$(cat "$DIR/$host/leader")" -- \
   env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin sh -c "cd && $*"`)
 	n.command("scp", `for to; do :; done

@@ -2,7 +2,8 @@
 // files, runs the commands, and holds what they print against the page. Tests alone import it.
 //
 // A file is a block under a line that ends with its name in backquotes and a colon; under one that ends
-// with "function `f` of `name`:" it is a function that takes the place of the one of that name. A
+// with "function `f` of `name`:" it is a function that takes the place of the one of that name, and
+// under one that ends with "this to `name`:" it is appended. A
 // command is a line of a console block that begins with "$ "; what follows up to the next one is what
 // it prints. There … stands for anything on its line, and on a line of its own for any number of lines;
 // how many blanks there are between two words does not matter, as columns are as wide as what is in
@@ -25,6 +26,7 @@ import (
 type Step struct {
 	File, Function, Text string
 	Line, Prints         string
+	Appends              bool
 }
 
 var fileAbove = regexp.MustCompile("(?:function `(\\w+)` of )?`([a-z][\\w./-]*\\.[a-z]+)`:$")
@@ -44,7 +46,8 @@ func Steps(page string) (out []Step) {
 			out, in, above = append(out, commands(block)...), false, ""
 		case in:
 			if m := fileAbove.FindStringSubmatch(above); m != nil {
-				out = append(out, Step{File: m[2], Function: m[1], Text: block})
+				appends := strings.HasSuffix(above, "this to "+m[0])
+				out = append(out, Step{File: m[2], Function: m[1], Text: block, Appends: appends})
 			}
 			in, above = false, ""
 		case text != "":
@@ -94,6 +97,12 @@ func (r *Runner) Do(ctx context.Context, s Step) (string, error) {
 		return r.run(ctx, s)
 	case s.Function != "":
 		return "", replace(path, s)
+	case s.Appends:
+		old, err := os.ReadFile(path)
+		if err != nil {
+			return "", err
+		}
+		s.Text = string(old) + "\n" + s.Text
 	}
 	return "", errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(s.Text), 0o600))
 }
