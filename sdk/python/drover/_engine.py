@@ -135,7 +135,7 @@ class Engine:
                     # Python finds 1, 1.0 and True equal, and ignores the order of keys.
                     if not deleted and (after != committed or dumps(after) != dumps(committed)):
                         if has_unknown:
-                            check_kept(self._state_type, committed, after)
+                            check_kept(self._state_type, committed, after, "drop the field in an upgrade")
                         state = self._reload(after)
                         committed, changed = after, True
                     elif derived and not changed and not deleted:

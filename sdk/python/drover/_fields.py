@@ -22,7 +22,7 @@ def compare_fields(cls: type, stored: Any) -> dict[str, list[str]]:
     }
 
 
-def check_kept(hint: Any, before: Any, after: Any) -> None:
+def check_kept(hint: Any, before: Any, after: Any, how_to_drop: str) -> None:
     """Fails a change that leaves fewer objects of a form with unknown fields, and a new one without any.
 
     The handler may have built that one anew. The arguments are JSON forms.
@@ -32,7 +32,7 @@ def check_kept(hint: Any, before: Any, after: Any) -> None:
         if len(now[form][0]) < len(unknown) and now[form][1] - others:
             raise Mismatch(
                 f"the change would lose the stored field {unknown[0]!r:.60}, which this code does not know: run the "
-                "newer code, change the object in place, or raise the version and drop the field in an upgrade"
+                f"newer code, change the object in place, or {how_to_drop}"
             )
 
 
