@@ -109,13 +109,23 @@ var policySources = map[string]string{
 	"assemblyscript": "testdata/policies/strategy.ts",
 }
 
+// builtPolicies has the module of each language. Building and compiling one takes longer than most of its tests.
+var builtPolicies = map[string][]byte{}
+
 func buildPolicies(t *testing.T, l examples.Language) []byte {
+	if builtPolicies[l.Name] != nil {
+		return builtPolicies[l.Name]
+	}
 	files, err := l.Project("mine", "drover")
 	require.NoError(t, err)
 	source, err := os.ReadFile(policySources[l.Name])
 	require.NoError(t, err)
 	files[l.Source] = strings.Replace(string(source), "package policies", "package strategy", 1)
-	return buildProject(t, files)
+	wasm := buildProject(t, files)
+	_, err = runtimeFor(t, host.Compiler).Compile(t.Context(), wasm, host.Limits{}) // never closed, so its code stays
+	require.NoError(t, err)
+	builtPolicies[l.Name] = wasm
+	return wasm
 }
 
 // In each language, a policy has the terms, decisions and goals of the native one in Go.
