@@ -41,6 +41,7 @@ type cluster struct {
 	drover  string // this program
 	console *console
 	types   []config.Type // as the nodes were started with them
+	https   bool          // likewise
 	common  []string      // settings of all nodes, which --set overrides
 
 	running  []*launch.Process

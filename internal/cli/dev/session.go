@@ -72,7 +72,7 @@ func newSession(o options, out *console) (*session, error) {
 	} else if err != nil {
 		return nil, command.UsageError(err, "every key is explained in the output of 'drover config example'")
 	}
-	s.types = s.file.Types
+	s.types, s.https = s.file.Types, s.file.HTTP.HasTLS()
 	if !o.nodesOnly {
 		s.project, err = findProject(o, s.types)
 		err = cmp.Or(err, s.findWorker())
@@ -243,7 +243,7 @@ func (s *session) shell(t task, label string) launch.Config {
 // clientEnv points a process at these nodes. The CA of another cluster would make it use HTTPS.
 func (s *session) clientEnv() []string {
 	env := []string{"DROVER_ADDRESS=" + s.address()}
-	if !s.file.HTTP.HasTLS() {
+	if !s.https {
 		env = append(env, "DROVER_CA_FILE=")
 	}
 	return env
