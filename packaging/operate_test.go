@@ -75,6 +75,7 @@ func TestOperatePage(t *testing.T) {
 		Line: "sed -i 's/^shards = 100$/shards = 1000/' node.toml && ! sh roll.sh",
 	})
 	require.NoError(t, err)
+	n.on("a", "systemctl show -p ExecMainStatus drover | grep -x ExecMainStatus=2")
 	n.on("b", "drover ready --wait 1m")
 	n.on("c", "drover ready --wait 1m")
 }

@@ -95,7 +95,8 @@ class Collection(Generic[V]):
             form = self._codec.encode(value)
             self._codec.decode(form)  # or no later turn could read it
             if (self.name, key) in turn._newer:
-                check_kept(self._values, turn._newer[self.name, key], form, "call replace to drop the field")
+                before = turn._newer[self.name, key]
+                check_kept(self._values, before, form, "call the collection's replace to drop the field")
         except Mismatch as error:
             raise error.within(f"a value of {self.name} at $") from None
         self._view(turn).write(key, form)

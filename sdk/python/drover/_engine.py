@@ -135,7 +135,8 @@ class Engine:
                     # Python finds 1, 1.0 and True equal, and ignores the order of keys.
                     if not deleted and (after != committed or dumps(after) != dumps(committed)):
                         if has_unknown:
-                            check_kept(self._state_type, committed, after, "drop the field in an upgrade")
+                            how_to_drop = "raise the version and drop the field in an upgrade"
+                            check_kept(self._state_type, committed, after, how_to_drop)
                         state = self._reload(after)
                         committed, changed = after, True
                     elif derived and not changed and not deleted:

@@ -70,7 +70,7 @@ class CollectionsTest(unittest.TestCase):
         self.ask(lambda turn: plain.get(turn, "a").clear() or plain.set(turn, "a", plain.get(turn, "a")))
         self.assertRaises(Failed, self.ask, lambda turn: cards.set(turn, "a", Card(1)))
         self.assertEqual(self.stored(), {"a": {"column": "done", "due": 5}})
-        with self.assertRaisesRegex(Failed, "'due'.* call replace"):
+        with self.assertRaisesRegex(Failed, "'due'.* the collection's replace"):
             self.ask(lambda turn: cards.set(turn, "a", Card(cards.get(turn, "a").column)))
         self.ask(lambda turn: cards.replace(turn, "a", Card(cards.get(turn, "a").column)))
         self.assertEqual(self.stored(), {"a": {"column": "done"}})
