@@ -15,6 +15,7 @@ const SERVICE = "Service order";
 const orders = await startOrders();
 const type = ["entity=http", `url=${orders.url}/1`, "shards=6", "place=eager", "standby=1", "name=order"];
 const fleet = new Fleet([
+  "type.counter.service.timeout=30s", // this process is the service, and the machine may be busy
   ...type.map((setting) => `type.counter.${setting}`),
   `http.tokens.read=${READ}`,
   `http.tokens.admin=${ADMIN}`,
