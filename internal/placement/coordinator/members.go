@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"reflect"
 	"slices"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
@@ -59,7 +60,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 	}
 	p.asked = msg
 	if p.registering {
-		return // the one under way answers with what was asked last
+		return // the one under way continues with what was asked last
 	}
 	if _, reg := m.state.Registered(from); reg != nil && m.state.SameRegistration(from, reg, msg) {
 		m.registered(from, msg)
@@ -75,9 +76,12 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 	},
 		func(r Result) {
 			p.registering = false
-			if r.Code == "" {
+			switch {
+			case r.Code == "" && needSameEntry(msg, p.asked):
 				m.registered(from, p.asked)
-			} else if !undecided(r) {
+			case r.Code == "": // an acknowledgement would confirm what the log lacks
+				m.register(from, p.asked)
+			case !undecided(r):
 				bad := m.state.CheckStore(from, &msg.Info, msg.Count) // given up while the entry was on its way
 				if bad == nil {
 					bad = &protocol.Refusal{Code: "cluster", Detail: r.Detail}
@@ -89,6 +93,11 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 				m.leases.Forget(from)
 			}
 		})
+}
+
+// needSameEntry reports whether two registrations describe the same node and regions.
+func needSameEntry(a, b *protocol.Register) bool {
+	return reflect.DeepEqual(a.Info, b.Info) && reflect.DeepEqual(a.Regions, b.Regions)
 }
 
 // awaitsHostsInMemory reports whether a registration conflicts only with members that this leader has not heard from.
