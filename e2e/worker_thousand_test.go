@@ -33,8 +33,8 @@ func startThousand(c *cluster) *workerFleet {
 	return f
 }
 
-// While 1,000 workers join, and one more crashes again and again under new names, a replicated type fails no request,
-// and no shard of the healthy workers stops.
+// While 1,000 workers join, and one more crashes again and again under new names, a replicated type fails no request.
+// Each new name gets its share until the first one has expired. From then on, no shard of the healthy workers stops.
 func TestLongWorkersBesideEntities(t *testing.T) {
 	config := withWorkerType(t, keepingConfig(t, "embedded"), thousandShards, thousandKeys...)
 	c := keepers(t, append([]string{"type.kv.shards=16"}, production...), func(n *node) { n.config = config })
@@ -42,12 +42,23 @@ func TestLongWorkersBesideEntities(t *testing.T) {
 	load.progress()
 	c.nodes[0].awaitReplicas()
 	f := startThousand(c)
-	before := f.starts()
 	crashes := 0
-	for began := time.Now(); time.Since(began) < 45*time.Second; crashes++ { // the first ones expire meanwhile
-		f.start(fmt.Sprint("crash", crashes)).awaitJoined().kill()
-		load.progress()
+	crashFor := func(d time.Duration) {
+		for began := time.Now(); time.Since(began) < d; crashes++ {
+			f.start(fmt.Sprint("crash", crashes)).awaitJoined().kill()
+			load.progress()
+		}
 	}
+	const expiry, share = 12 * time.Second, thousandShards / thousand // a lease with its margin
+	before := f.starts()
+	crashFor(expiry)
+	trusted := crashes
+	crashFor(expiry + 5*time.Second) // their shards return meanwhile
+	f.awaitHeld()
+	require.LessOrEqual(t, f.starts()-before, int64(trusted*share), "starts of shards as the crashes begin")
+
+	before = f.starts()
+	crashFor(45 * time.Second)
 	t.Logf("%d crashes", crashes)
 	f.awaitHeld()
 	load.end()
