@@ -231,5 +231,11 @@ func upgradeToMinReplicas(t *testing.T, older, config, step string) {
 	b.resume()
 	kept.awaitWrites()
 	kept.end()
+	// The load touches only some shards, and readBack does not retry. The others are blocked until b has caught up.
+	a.awaitShards("each shard is in sync on the two nodes that are left", func(s shardRow) bool {
+		set := append([]string{s.Node}, s.Standbys...)
+		return s.State == "homed" && slices.Contains(set, a.name) && slices.Contains(set, b.name) &&
+			!slices.Contains(set, last.name)
+	})
 	readBack(a)
 }
