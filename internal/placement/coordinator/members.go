@@ -70,6 +70,7 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		m.emptyAt = m.at
 	}
 	p.registering = true
+	version := m.state.Version() // the entry has only this version's fields
 	m.propose(&protocol.Entry{
 		Kind:     protocol.KindRegister,
 		Register: &protocol.RegisterNode{Member: from, Info: msg.Info, Regions: msg.Regions, Count: msg.Count},
@@ -77,8 +78,9 @@ func (m *Machine) register(from sharding.Member, msg *protocol.Register) {
 		func(r Result) {
 			p.registering = false
 			switch {
-			case r.Code == "" && needSameEntry(msg, p.asked):
+			case r.Code == "" && needSameEntry(msg, p.asked) && version == m.state.Version():
 				m.registered(from, p.asked)
+			case r.Code == "" && p.dropping: // a further entry would undo its Deregister
 			case r.Code == "": // an acknowledgement would confirm what the log lacks
 				m.register(from, p.asked)
 			case !undecided(r):
