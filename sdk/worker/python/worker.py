@@ -7,11 +7,11 @@ from drover import Shard, Worker
 
 def handle(shard: Shard) -> None:
     """Runs in a thread for each shard. Its return lets the next owner start."""
-    print(f"shard {shard.id} starts with epoch {shard.epoch}")
+    print(f"shard {shard.id} starts with epoch {shard.epoch}", flush=True)
     shard.set_load("cost", 500 if shard.id % 3 == 0 else 100)  # Report what the work really costs.
     while shard.wait(1):
         pass  # Do the work here, and let your store reject a lower epoch than it has seen.
-    print(f"shard {shard.id} stops")
+    print(f"shard {shard.id} stops", flush=True)
 
 
 if __name__ == "__main__":
