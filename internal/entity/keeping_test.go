@@ -417,6 +417,27 @@ func TestHandoffWaitsForTheDisk(t *testing.T) {
 	s.want(s.ask("a", "show", "{}", 0), protocol.StatusOK, "5")
 }
 
+// A store shows a commit before it reports it. A handoff between the two must not discard what waits for the report.
+func TestHandoffBetweenACommitAndItsReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &disk{Memory: journal.NewMemory()}
+		s := newShop(t, d)
+		d.set(true, nil)
+		answer := s.ask("a", "plus", 5, 0)
+		synctest.Wait()
+		d.mu.Lock()
+		d.log.durable = d.log.end
+		d.mu.Unlock()
+
+		s.HandOff(0, s.epoch)
+		synctest.Wait()
+		s.silent(answer)
+		d.sync(t)
+		s.want(answer, protocol.StatusOK, "5")
+		<-s.stopped
+	})
+}
+
 // An alarm comes to an entity that is in memory, to one that is not, and to one whose shard has come to another node.
 // What was sent arrives, once.
 func TestEntitiesActByThemselves(t *testing.T) {

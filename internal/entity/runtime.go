@@ -427,7 +427,7 @@ func (s *shard) ended() {
 		s.gone()
 		return
 	}
-	s.storage.AfterCommit(s.storage.Latest(), func(error) { // outputs that wait for it may leave just after
+	s.storage.AfterAll(func() {
 		s.closeLog()
 		s.gone()
 	})

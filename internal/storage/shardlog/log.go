@@ -112,6 +112,8 @@ type Log struct {
 	journal     journal.Log // nil: not open
 	gate        commitgate.Gate[waiter]
 	appends     uint64      // counts the records that the gate knows of
+	calling     int         // how many calls of onCommit are calling waiters
+	finish      func()      // of AfterAll, until it is due
 	timer       *time.Timer // for the earliest row of the index
 	next        int64       // when it fires, in ns since 1970; 0: it does not
 	window      *window     // the first rows of the index; nil while the log is closed
@@ -237,13 +239,37 @@ func (l *Log) onCommit(at journal.Position, err error) {
 		l.releaseLost()
 		done = l.gate.Close()
 	}
+	l.calling++
 	l.mu.Unlock()
 	for do := range done.All {
 		do(err)
 	}
+	l.mu.Lock()
+	l.calling--
+	l.unlockAndFinish()
 	if err != nil {
 		l.owner.Failed()
 	}
+}
+
+// AfterAll calls do once every record is committed or the log has ended, and the callbacks of AfterCommit have
+// returned. So do may close the log and give up the shard without losing an output. A Log takes one such call.
+func (l *Log) AfterAll(do func()) {
+	l.lockGate()
+	l.finish = do
+	l.unlockAndFinish()
+}
+
+// unlockAndFinish unlocks l.mu, and calls the function of AfterAll if it is due.
+func (l *Log) unlockAndFinish() {
+	do := l.finish
+	if do == nil || l.calling > 0 || !l.gate.Idle() && !l.gate.Closed() {
+		l.mu.Unlock()
+		return
+	}
+	l.finish = nil
+	l.mu.Unlock()
+	do()
 }
 
 // lockGate locks l.mu and tells the gate the log's committed position, which may be ahead of the calls of onCommit.
@@ -343,6 +369,8 @@ func (l *Log) Close() {
 	for do := range waiting.All {
 		do(journal.ErrLost)
 	}
+	l.mu.Lock()
+	l.unlockAndFinish()
 }
 
 // CloseIfIdle closes the store's log until the next Open. It returns false if the log is in use, or has uncommitted

@@ -106,6 +106,36 @@ func TestOutputsWaitForTheirCommitOrLearnOfItsLoss(t *testing.T) {
 	assert.True(t, o.failed)
 }
 
+// The owner drops a reply that comes after the shard has stopped.
+func TestAfterAllWaitsForRunningCallbacks(t *testing.T) {
+	store := &manualStore{Store: journal.NewMemory()}
+	l, log, _ := open(t, store, 1)
+	at, err := l.Append(log, state)
+	require.NoError(t, err)
+	var order []string
+	l.AfterCommit(at, func(error) { l.AfterAll(func() { order = append(order, "end") }) })
+	l.AfterCommit(at, func(error) { order = append(order, "reply") })
+	store.commit(at)
+	assert.Equal(t, []string{"reply", "end"}, order)
+}
+
+func TestAfterAllFollowsTheEndOfTheLog(t *testing.T) {
+	for name, end := range map[string]func(*Log, *manualStore){
+		"failure": func(_ *Log, s *manualStore) { s.notify(0, journal.ErrLost) },
+		"close":   func(l *Log, _ *manualStore) { l.Close() },
+	} {
+		store := &manualStore{Store: journal.NewMemory()}
+		l, log, _ := open(t, store, 1)
+		_, err := l.Append(log, state)
+		require.NoError(t, err)
+		calls := 0
+		l.AfterAll(func() { calls++; l.Close() })
+		assert.Zero(t, calls, name)
+		end(l, store)
+		assert.Equal(t, 1, calls, name)
+	}
+}
+
 func TestNextOwnerWakesEntitiesFromTheIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := journal.NewMemory()
