@@ -9,6 +9,7 @@ linters:
   enable:
     - errcheck     # a dropped error hides a full disk
     - errorlint    # errors are wrapped: compare with errors.Is and errors.As
+    - govet        # the checks of go vet; `make cross` runs them for other systems
     - ineffassign
     - misspell
     - noctx        # a request without a context cannot be ended

@@ -1,4 +1,4 @@
-# Functions that say what a change consists of, for the quick tier and for repeat.sh.
+# Functions that say what a change consists of, for `make quick`, `make changed` and repeat.sh.
 
 # change_base prints the commit that the change starts from. That is $SINCE, or else the first of these that differs
 # from the working tree: where HEAD left main and origin/main, the later first; HEAD; and its parent. Without a parent,
@@ -17,6 +17,19 @@ change_base() {
   else
     git rev-parse -q --verify HEAD^ || git hash-object -t tree /dev/null
   fi
+}
+
+# work_base prints the commit that a whole piece of work starts from, also if some of it is on main already. That is
+# $SINCE, or where HEAD left origin/main. Without that branch, it is the first commit that this checkout was at.
+work_base() {
+  local first
+  if [[ ${SINCE-} ]]; then
+    change_base
+    return
+  fi
+  git merge-base HEAD origin/main 2>/dev/null && return
+  first=$(git log --walk-reflogs --format=%H HEAD | tail -n 1)
+  echo "${first:-$(git hash-object -t tree /dev/null)}"
 }
 
 fork_points() {

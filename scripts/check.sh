@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# check.sh [format | vet | checksums | clean]... runs what CI checks besides the tests, by default all of it. It says
+# check.sh [format | checksums | clean]... checks the files of the checkout, by default in all three ways. It says
 # everything that is wrong, then fails.
 set -uo pipefail
 cd "$(dirname "$0")/.."
@@ -51,10 +51,7 @@ clean() {
   [[ -z $changes ]] || { echo "commit or remove:"; echo "$changes"; return 1; }
 }
 
-# Nested modules are vetted without cgo, because CI has no wasmtime for host/bench.
-vet_module() { (cd "$1" && CGO_ENABLED=0 go vet ./...); }
-
-(($#)) || set -- format vet checksums clean
+(($#)) || set -- format checksums clean
 for group; do
   case $group in
     format)
@@ -62,18 +59,12 @@ for group; do
       step "no paths of one machine" portable
       step "files under 800 lines" short_files
       ;;
-    vet)
-      step "go vet" go vet ./...
-      for module in host/bench bench packaging/schema scripts/apidiff; do
-        step "go vet $module" vet_module $module
-      done
-      ;;
     checksums)
       step "go mod verify" go mod verify
       step "checksums of committed modules" checksums
       ;;
     clean) step "clean tree" clean ;;
-    *) echo "there is no check \"$group\": choose format, vet, checksums or clean" >&2; exit 2 ;;
+    *) echo "there is no check \"$group\": choose format, checksums or clean" >&2; exit 2 ;;
   esac
 done
 exit $failed

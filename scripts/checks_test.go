@@ -62,57 +62,73 @@ func (c checkout) ran() string {
 
 func TestRunnerContinuesAfterFailures(t *testing.T) {
 	c := newCheckout(t, `
-pipe code alone
-  false | cat
-background code idle
-  echo '--- FAIL: TestBroken'; exit 3
-empty system shared
-  echo 'ok  example 0.1s [no tests to run]'
-good code alone
-  echo good >>bin/ran
-other long alone
-  echo other >>bin/ran
+pipe
+  gate alone - false | cat
+background
+  gate idle - echo '--- FAIL: TestBroken'; exit 3
+empty
+  changed shared - echo 'ok  example 0.1s [no tests to run]'
+good
+  gate alone 60 echo good >>bin/ran
+  release alone - echo other >>bin/ran
 `)
-	_, summary, _ := strings.Cut(c.run(1, "scripts/run-checks.sh code system"), "== summary")
-	assert.Regexp(t, `FAILED .* pipe.1\nFAILED .* background.1\nFAILED .* empty.1\nok +\d+ s +\d+ s  good.1`, summary)
+	_, summary, _ := strings.Cut(c.run(1, "scripts/run-checks.sh gate changed"), "== summary")
+	assert.Regexp(t, `FAILED .* pipe.1\nFAILED .* background.1\nFAILED .* empty.1\nok .* good.1\n`, summary)
 	assert.Contains(t, summary, "TestBroken")
 	assert.Equal(t, "good", c.ran())
 	c.run(2, "scripts/run-checks.sh god")
 	c.run(2, "MINUTES=1h scripts/run-checks.sh good")
 }
 
+func TestSummaryHasProcessorTimeBesideTheBudget(t *testing.T) {
+	c := newCheckout(t, `
+busy
+  gate shared 1 (ulimit -t 2; while :; do :; done) || true
+cheap
+  gate shared 60 true
+`)
+	out := c.run(0, "scripts/run-checks.sh gate")
+	assert.Regexp(t, `summary(?s:.*) s +[23] s +1  busy.1  over its budget\nok .* s +0 s +60  cheap.1\n`, out)
+}
+
 func TestRunnerResumes(t *testing.T) {
 	c := newCheckout(t, `
-a long alone
-  2x echo a$(first_seed 10) >>bin/ran
-b long alone
-  echo b1 >>bin/ran
-  echo b2 >>bin/ran; false
+a
+  nightly alone - 2x echo a$(first_seed 10) >>bin/ran
+b
+  nightly alone - echo b1 >>bin/ran
+  nightly alone - echo b2 >>bin/ran; false
+  release alone - echo b3 >>bin/ran
 `)
 	const resume = "scripts/run-checks.sh -resume all"
 	c.run(0, "PIECES=1 "+resume)
+	assert.Equal(t, "b3 a1 b1", c.ran())
+	assert.Regexp(t, `kept .* a.1\n`, c.run(1, "rm bin/ran; "+resume))
 	c.run(1, resume)
-	c.run(1, resume)
-	assert.Equal(t, "a1 b1 a11 b2", c.ran())
+	assert.Equal(t, "a11 b2 b2", c.ran(), "a failure is never kept")
 	c.run(0, "rm bin/ran; scripts/run-checks.sh a.2")
 	assert.Equal(t, "a11", c.ran())
-	c.run(2, "rm bin/ran; touch new; "+resume)
-	c.run(1, commit+" && "+resume)
-	assert.Equal(t, "a1 b1 a11 b2", c.ran())
+}
+
+func TestPartsOfATierHaveEachPieceOnce(t *testing.T) {
+	c := newCheckout(t, "a\n  gate alone - false\n  changed,release alone - 3x echo $PIECE >>bin/ran\n")
+	c.run(0, "scripts/run-checks.sh changed:1/2 && scripts/run-checks.sh changed:2/2")
+	assert.Equal(t, "1 3 2", c.ran())
+	c.run(2, "scripts/run-checks.sh changed:3/2")
 }
 
 // The shared pieces and the idle one can end only if they overlap with another.
 func TestRunnerSharesTheMachine(t *testing.T) {
 	c := newCheckout(t, `
-idle code idle
-  timeout 60 sh -c 'until grep -q alone bin/ran; do sleep 0.1; done'; echo idle >>bin/ran
-shared code shared
-  3x touch bin/$PIECE; timeout 60 sh -c 'until ls bin/1 bin/2 bin/3; do sleep 0.1; done'; sleep 0.5; echo s >>bin/ran
-alone code alone
-  echo alone >>bin/ran
+a
+  gate shared - 3x touch bin/$PIECE; timeout 60 sh -c 'until ls bin/1 bin/2 bin/3; do sleep 0.1; done'; \
+    sleep 0.5; echo s >>bin/ran
+  gate alone - echo alone >>bin/ran
+  gate idle - timeout 60 sh -c 'until grep -q alone bin/ran; do sleep 0.1; done'; echo idle >>bin/ran
+  gate first - sleep 0.5; echo first >>bin/ran
 `)
-	c.run(0, "scripts/run-checks.sh code")
-	assert.Equal(t, "s s s alone idle", c.ran())
+	c.run(0, "scripts/run-checks.sh gate")
+	assert.Equal(t, "first s s s alone idle", c.ran())
 }
 
 func TestInterruptedPieceEndsAndHasNoResult(t *testing.T) {
@@ -121,7 +137,7 @@ func TestInterruptedPieceEndsAndHasNoResult(t *testing.T) {
 		"Ctrl-C": func(pid int) error { return syscall.Kill(-pid, syscall.SIGINT) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCheckout(t, "a long alone\n  test -e bin/ran || { echo $$ >bin/ran; exec sleep 600; }\n")
+			c := newCheckout(t, "a\n  nightly alone - test -e bin/ran || { echo $$ >bin/ran; exec sleep 600; }\n")
 			cmd := c.command("exec env --default-signal=INT scripts/run-checks.sh -resume all")
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 			require.NoError(t, cmd.Start())
@@ -138,114 +154,99 @@ func TestInterruptedPieceEndsAndHasNoResult(t *testing.T) {
 
 func TestMistakesInTheTableAreRefused(t *testing.T) {
 	c := newCheckout(t, "")
-	for _, rows := range []string{
-		"a long alone\n  false", "b cod alone\n  false", "b code alon\n  false", "B code alone\n  false",
-		"b code alone", "  pages: README.md", "false", "  0x false", "  true \\\n  false",
+	for _, line := range []string{
+		"a", "B", "b", "gate", "gate alone - false", "  gat alone - false", "  gate, alone - false",
+		"  gate alon - false", "  gate alone false", "  gate alone -", "  gate alone - 0x false",
+		"  gate alone - true \\", "  covers:", "  covers: @unknown",
 	} {
-		table := []byte("a code alone\n  true\n" + rows + "\n")
+		table := []byte("a\n  gate alone - true\n" + line + "\n")
 		require.NoError(t, os.WriteFile(filepath.Join(c.dir, "scripts/checks.txt"), table, 0o600))
-		assert.Contains(t, c.run(2, "scripts/run-checks.sh code"), "checks.txt:3: ", rows)
+		assert.Contains(t, c.run(2, "scripts/run-checks.sh gate"), "checks.txt:3: ", line)
 	}
 }
 
 func TestTableWithTabsAndWindowsLineEnds(t *testing.T) {
-	c := newCheckout(t, "a code alone\r\n\r\n\techo a >>bin/ran\r\n")
-	c.run(0, "scripts/run-checks.sh code")
+	c := newCheckout(t, "a\r\n\r\n\tgate\talone\t-\techo \\\r\n\ta >>bin/ran\r\n")
+	c.run(0, "scripts/run-checks.sh gate")
 	assert.Equal(t, "a", c.ran())
 }
 
-func TestChangedCodeGetsNoResult(t *testing.T) {
-	c := newCheckout(t, "edit long alone\n  echo >>chrt\ncommit code shared\n  "+commit+"\n")
-	assert.Contains(t, c.run(1, "scripts/run-checks.sh edit"), "0 failed, 1 left")
-	assert.Contains(t, c.run(1, "scripts/run-checks.sh commit"), "0 failed, 1 left")
+func TestResultOfFilesThatChangedMeanwhileIsNotKept(t *testing.T) {
+	c := newCheckout(t, "a\n  release alone - echo a >>bin/ran; touch new\n")
+	const resume = "scripts/run-checks.sh -resume a"
+	assert.Contains(t, c.run(0, resume), "NOT KEPT")
+	c.run(0, "rm new; "+resume)
+	assert.Equal(t, "a a", c.ran())
 }
 
 // A full disk leaves an empty file.
 func TestEmptyResultIsNone(t *testing.T) {
-	c := newCheckout(t, "a long alone\n  echo a >>bin/ran\n")
-	c.run(0, "scripts/run-checks.sh a && truncate -s 0 bin/checks/*/a.1 && scripts/run-checks.sh -resume a")
+	c := newCheckout(t, "a\n  release alone - echo a >>bin/ran\n")
+	c.run(0, "scripts/run-checks.sh a && truncate -s 0 bin/checks/passed/* && scripts/run-checks.sh -resume a")
 	assert.Equal(t, "a a", c.ran())
 }
 
 func TestPieceThatOnlySkipsFails(t *testing.T) {
 	c := newCheckout(t, `
-a long alone
-  echo '--- SKIP: TestA (0s)'
-  echo '--- PASS: TestA (0s)'; echo '    --- SKIP: TestA/b (0s)'
-  echo '--- PASS: TestA (0s)'; echo '--- SKIP: TestAB (0s)'
-  echo '--- PASS: TestA (0s)'; echo '    --- PASS: TestA/a (0s)'; echo '    --- SKIP: TestA/b (0s)'
+a
+  gate alone - echo '--- SKIP: TestA (0s)'
+  gate alone - echo '--- PASS: TestA (0s)'; echo '    --- SKIP: TestA/b (0s)'
+  gate alone - echo '--- PASS: TestA (0s)'; echo '--- SKIP: TestAB (0s)'
+  gate alone - echo '--- PASS: TestA (0s)'; echo '    --- PASS: TestA/a (0s)'; echo '    --- SKIP: TestA/b (0s)'
 `)
 	assert.Regexp(t, `FAILED .* a.1\nFAILED .* a.2\nok .* a.3\nok .* a.4`, c.run(1, "scripts/run-checks.sh a"))
 }
 
-func TestQuickTierEndsAFailingRun(t *testing.T) {
-	for name, quick := range map[string]string{
-		"alone": "bad quick alone\n  false\n",
-		// A failure in the background also ends the piece that runs meanwhile.
-		"idle": "bad quick idle\n  until test -e bin/began; do sleep 0.1; done; false\n" +
-			"slower quick alone\n  touch bin/began; sleep 600\n",
+const coveringRows = `
+@code a :!*_test.go
+code
+  covers: @code
+  covers: a/own_test.go
+  changed alone - echo code >>bin/ran
+page
+  covers: README.md
+  changed alone - echo page >>bin/ran
+`
+
+func TestResultHoldsUntilACoveredFileChanges(t *testing.T) {
+	c := newCheckout(t, coveringRows)
+	for _, step := range []struct{ edit, want string }{
+		{"mkdir a; touch a/a.go README.md", "code page"},
+		{commit, ""},
+		{"touch other a/other_test.go", ""},
+		{"touch a/own_test.go", "code"},
+		{"echo >README.md", "page"},
+		{"git checkout README.md", ""},
+		{"rm a/a.go", "code"},
+		{"sed -i 's/echo page/echo new/' scripts/checks.txt", "new"},
+		{"echo module example >go.mod", "code new"},
+		{"export RELEASE_GO=go1.99.0", "code new"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			c := newCheckout(t, "last code alone\n  echo last >>bin/ran\n"+
-				"first quick alone\n  echo first >>bin/ran\n"+quick)
-			for _, flag := range []string{"", "-resume"} {
-				assert.Contains(t, c.run(1, "timeout 300 scripts/run-checks.sh "+flag+" quick code"),
-					map[string]string{"alone": "1 failed, 1 left", "idle": "1 failed, 2 left"}[name])
-				assert.Equal(t, "first", c.ran())
-			}
-		})
+		c.run(0, "rm -f bin/ran; "+step.edit+"; scripts/run-checks.sh -resume changed")
+		assert.Equal(t, step.want, c.ran(), step.edit)
 	}
 }
 
-func TestRowsWaitForTheQuickTier(t *testing.T) {
-	c := newCheckout(t, `
-later code idle
-  echo later >>bin/ran
-lint quick idle
-  timeout 60 sh -c 'until grep -q alone bin/ran; do sleep 0.1; done'; sleep 0.5; echo lint >>bin/ran
-alone quick alone
-  echo alone >>bin/ran
-last code alone
-  echo later >>bin/ran
-`)
-	c.run(0, "scripts/run-checks.sh quick code")
-	assert.Equal(t, "alone lint later later", c.ran())
-}
-
-func TestLongResultsOutliveEditsOfProse(t *testing.T) {
-	c := newCheckout(t, `
-ci code alone
-  echo ci >>bin/ran
-plain long alone
-  echo plain >>bin/ran
-reader long alone
-  pages: docs/reference/cli.md
-  echo reader >>bin/ran
-`)
-	c.run(0, "mkdir -p docs/reference docs/strategies template")
-	for _, step := range []struct{ edited, want string }{
-		{"docs/reference/cli.md", "ci plain reader"},
-		{"docs/reference/http.md README.md template/DESIGN.md", "ci"},
-		{"docs/reference/cli.md", "ci reader"},
-		{"docs/strategies/overload.toml", "ci plain reader"},
-		{"template/README.md", "ci plain reader"},
+// A new checkout has no results, and still runs only the rows that its own commits affect.
+func TestOnlyChangedRowsRun(t *testing.T) {
+	c := newCheckout(t, coveringRows)
+	for _, step := range []struct{ edit, want string }{
+		{"true", ""},
+		{"touch README.md; " + commit + "; touch other; " + commit, "page"},
+		{"mkdir a; touch a/a.go", "code"},
+		{"rm -r bin/checks; export SINCE=HEAD", "code"},
+		{"rm -r bin/checks; git update-ref refs/remotes/origin/main HEAD", "code"},
 	} {
-		out := c.run(0, "rm -f bin/ran; echo | tee -a "+step.edited+"; "+commit+"; scripts/run-checks.sh -resume all")
-		assert.Equal(t, step.want, c.ran(), step.edited)
-		assert.Regexp(t, `summary(?s:.*)ok .* plain.1`, out)
+		c.run(0, "rm -f bin/ran; "+step.edit+"; scripts/run-checks.sh -changed changed")
+		assert.Equal(t, step.want, c.ran(), step.edit)
 	}
-	out := c.run(2, "git rm -q docs/reference/cli.md; scripts/run-checks.sh reader")
-	assert.Contains(t, out, "pages of reader")
+	c.run(2, "SINCE=nothing scripts/run-checks.sh -changed changed")
 }
 
-func TestOnlyCommittedCodeHasKeptResults(t *testing.T) {
-	c := newCheckout(t, "a long alone\n  echo $TEST_SEED >>bin/ran; test -e fix\n")
-	const resume = "scripts/run-checks.sh -resume a"
-	c.run(1, resume)
-	seed := c.ran()
-	c.run(0, "touch fix; scripts/run-checks.sh a")
-	c.run(1, "rm fix bin/ran; touch README.md; "+commit+"; "+resume)
-	assert.Empty(t, c.ran(), "a failure is inherited too")
+func TestFailureRepeatsWithItsSeed(t *testing.T) {
+	c := newCheckout(t, "a\n  covers: a\n  release alone - echo $TEST_SEED >>bin/ran; false\n")
 	c.run(1, "scripts/run-checks.sh a")
-	assert.Equal(t, seed, c.ran(), "and can be repeated")
+	seed := c.ran()
+	c.run(1, "touch README.md; "+commit+"; scripts/run-checks.sh a")
+	assert.Equal(t, seed+" "+seed, c.ran())
 }

@@ -17,5 +17,5 @@ jobs:
       contents: read
     uses: ./.github/workflows/checks.yml
     with:
-      checks: '["quick", "code", "system"]'
+      checks: '["gate", "changed:1/4", "changed:2/4", "changed:3/4", "changed:4/4"]'
       cache: true

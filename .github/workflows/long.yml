@@ -1,4 +1,5 @@
-# The first piece of some long rows. Those that check recovery times are left out, because they need a quiet machine.
+# Some rows, up to their first nightly piece. Those that check recovery times are left out, because they need a quiet
+# machine.
 name: Long checks
 
 on:
@@ -16,5 +17,5 @@ jobs:
     uses: ./.github/workflows/checks.yml
     with:
       checks: >-
-        ["test", "release-go-all", "race-node", "race-cli", "race", "statements", "state", "upgrade", "bank",
-        "sim-cluster", "sim", "model", "search", "metering", "fuzz"]
+        ["test.3", "test.4", "race.1", "race.2", "race.3", "statements", "state", "upgrade", "bank", "sim-cluster",
+        "simulation", "search", "metering", "fuzz"]

@@ -1,0 +1,2 @@
+# Where install-tools.sh puts the tools that Debian lacks.
+PATH=$PATH:/opt/seaweedfs/bin:/opt/kubernetes/bin:/opt/actionlint/bin
