@@ -40,9 +40,11 @@ var networks sync.Map
 
 // Test runs f in a bubble. Its clock starts at the real time, so that it agrees with the timestamps of files.
 //
-// Bubbles do not run in parallel: libraries pool objects that contain channels, which only one bubble may use.
+// Bubbles do not run in parallel: libraries pool objects that contain channels, which only one bubble may use. Their
+// goroutines share one thread, except under the race detector.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
+	defer oneThread()()
 	emptyPools()
 	defer emptyPools()
 	start := time.Now()
