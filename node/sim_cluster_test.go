@@ -84,9 +84,8 @@ func (s *simulation) startCluster(size int) {
 func simAddress(machine, port int) string { return fmt.Sprint("127.0.0.1:", 7000+10*machine+port) }
 
 func (s *simulation) newMachine(i, standbys int) *simMachine {
-	root, err := os.MkdirTemp(sys.VolatileDir(), "drover-simulation-") // real syncs would take real time
+	root, err := os.MkdirTemp(s.dir, "")
 	require.NoError(s.t, err)
-	s.t.Cleanup(func() { require.NoError(s.t, os.RemoveAll(root)) })
 	m := &simMachine{
 		s: s, name: string(rune('a' + i)), root: root, disk: newSimDisk(), clockRate: 0.97 + 0.06*s.rand.Float64(),
 	}
@@ -300,6 +299,16 @@ func copyFiles(from, to string) error {
 		}
 		return os.WriteFile(target, content, info.Mode())
 	})
+}
+
+// removeFiles follows stopCluster: a node that still runs may create files during the removal.
+func (s *simulation) removeFiles() {
+	for _, m := range s.machines {
+		if p := m.process.Load(); p != nil && !isClosed(p.done) {
+			s.t.Errorf("node %s still runs while its files are removed", m)
+		}
+	}
+	require.NoError(s.t, os.RemoveAll(s.dir))
 }
 
 func (s *simulation) stopCluster() {

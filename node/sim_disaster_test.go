@@ -45,7 +45,6 @@ func (s *simulation) snapshotDisks() (snapshots []simSnapshot) {
 	synctest.Wait()
 	for _, m := range s.machines {
 		snapshot := simSnapshot{root: m.root + ".snapshot"}
-		s.t.Cleanup(func() { require.NoError(s.t, os.RemoveAll(snapshot.root)) })
 		require.NoError(s.t, copyFiles(m.root, snapshot.root))
 		var err error
 		snapshot.fs, err = imageAfterKill(m.fs, m.cfg.DataDir)

@@ -34,6 +34,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/base/sys"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/internal/testkit/memnet"
 )
@@ -83,6 +86,7 @@ type simulation struct {
 
 	net        *memnet.Network
 	links      []*linkFault
+	dir        string // holds the files of all machines
 	machines   []*simMachine
 	serviceURL string
 	asService  bool // accounts are a service, and not compiled in
@@ -116,6 +120,10 @@ type simulation struct {
 func newSimulation(t *testing.T, seed uint64) *simulation {
 	s := &simulation{t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 1)), began: time.Now(), net: memnet.New(seed)}
 	s.ctx, s.abort = context.WithCancel(context.Background())
+	var err error
+	s.dir, err = os.MkdirTemp(sys.VolatileDir(), "drover-simulation-") // real syncs would take real time
+	require.NoError(t, err)
+	t.Cleanup(s.removeFiles) // it runs after any cleanup that stops the cluster
 	s.kinds = simFaults
 	s.asService, s.shards = s.rand.IntN(3) == 0, 2+s.rand.IntN(4)
 	s.bank = newSimBank(s)
