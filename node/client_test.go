@@ -76,7 +76,6 @@ func testClient(t *testing.T) {
 	all, transport := f.all(), &spy{Transport: bubble.Transport(bubble.Network(t, "client"))}
 	transport.MaxIdleConnsPerHost = 64
 	defer transport.CloseIdleConnections()
-	require.Eventually(t, all[0].data.Activated, patience, poll) // until then, the map calls no type durable
 	web := &http.Client{Transport: transport}
 	c, err := client.New(client.Config{Addresses: []string{all[0].addr.HTTP}, Token: clientToken, HTTPClient: web})
 	require.NoError(t, err)

@@ -100,7 +100,6 @@ func (d *desk) open(names ...string) *desk {
 		d.settled()
 	}
 	for i, m := range d.all() {
-		require.Eventually(d.t, func() bool { return d.firstVersion != 0 || m.data.Activated() }, patience, poll)
 		require.NoError(d.t, m.admin.MoveShard(d.t.Context(), "ticket", sharding.ShardID(i), m.self.Node))
 	}
 	return d

@@ -54,7 +54,6 @@ func newLogPantry(t *testing.T, database string) (*pantry, *member) {
 	}
 	m := p.start(c)
 	p.settled()
-	require.Eventually(t, m.data.Activated, patience, poll)
 	return p, m
 }
 
@@ -142,8 +141,7 @@ func testLogOfAService(t *testing.T) {
 	defer s.Close()
 	c := f.servingAt("a", s.URL)
 	m := f.start(c)
-	m.becomesReady(t)
-	require.Eventually(t, m.data.Activated, patience, poll)
+	f.settled()
 	require.Equal(t, "200 1", m.hit(t, "x", "post"))
 	require.Eventually(t, func() bool { return gotLog.Load() && refused.Load() }, patience, poll)
 	down.Store(true)

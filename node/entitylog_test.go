@@ -40,9 +40,6 @@ func testLogThroughMoves(t *testing.T) {
 		f.settled()
 	}
 	a, b := f.nodes["a"], f.nodes["b"]
-	for _, m := range f.all() {
-		require.Eventually(t, m.data.Activated, patience, poll)
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	stream, err := a.api(t).FollowLog(ctx, "tally", "x", "0")

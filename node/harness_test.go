@@ -372,17 +372,46 @@ func (f *fleet) awaitEnd(m *member) {
 	}
 }
 
-// settled waits until every node is ready and all see as many members.
+// settled waits until the running nodes have converged, so that a test can read from any of them. Each is ready, holds
+// a lease and knows the cluster's version. All follow the same leader, and have the same members and types. A version
+// that awaits its activation is not waited for, and neither are moves and replicas.
 func (f *fleet) settled() {
 	f.t.Helper()
 	all := f.all()
 	require.EventuallyWithT(f.t, func(t *assert.CollectT) {
+		at := slices.IndexFunc(all, func(m *member) bool { return m.raft != nil && m.raft.Leads() })
+		require.GreaterOrEqual(t, at, 0, "no node leads")
+		leader := all[at]
+		want := leader.clusterView()
+		want.Leader = leader.self
+		leader.raft.View(func() { want.Version = leader.raft.Machine.State().Version() })
+		for _, r := range want.Members {
+			running := slices.ContainsFunc(all, func(m *member) bool { return m.self == r.Member })
+			require.True(t, running, "%v is a member, but does not run", r.Member)
+		}
+		require.Len(t, want.Members, len(all), "the members")
 		for _, m := range all {
+			require.Equal(t, want, m.clusterView(), "what node %s knows", m.cfg.Name)
 			ready := m.admin.Ready()
 			require.True(t, ready.Ready, "node %s is not ready: %+v", m.cfg.Name, ready)
-			require.Equal(t, len(all), len(m.data.Members()), "the members that node %s sees", m.cfg.Name)
 		}
 	}, patience, poll)
+}
+
+// clusterView is what all nodes of a settled cluster agree on.
+type clusterView struct {
+	Leader  sharding.Member
+	Term    uint64
+	Version uint8 // 0 until the node's first lease
+	Members []protocol.MemberRecord
+	Types   []sharding.TypeName
+}
+
+func (m *member) clusterView() clusterView {
+	v := clusterView{Members: m.data.Members(), Types: m.data.Types()}
+	v.Leader, v.Term = m.data.Leader()
+	_, v.Version = m.data.Following()
+	return v
 }
 
 func (f *fleet) leader() *member {

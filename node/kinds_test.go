@@ -22,7 +22,7 @@ func testWarningOfChangedEntity(t *testing.T) {
 	warns := func(entity string, write bool) bool {
 		c.Types[0].Entity = entity
 		m := f.start(c)
-		if m.becomesReady(t); write {
+		if f.settled(); write {
 			m.adds(t)
 		}
 		require.NoError(t, f.stop(m))

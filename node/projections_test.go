@@ -468,7 +468,7 @@ func TestIndexFromAFile(t *testing.T) {
 		b.set("indexes.labels", spec.NoProjection)
 		require.NoError(t, b.stop(m))
 		m = b.start(m.cfg)
-		m.becomesReady(t)
+		b.settled()
 		require.NoError(t, b.write("old", boardWrite{N: 1, Labels: 3}))
 		bubble.Sleep(3 * time.Second)
 		_, err := b.count("labels", "")

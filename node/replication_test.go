@@ -196,7 +196,7 @@ func TestMinReplicasFromOneNodeOn(t *testing.T) { bubble.Test(t, testMinReplicas
 func testMinReplicasFromOneNodeOn(t *testing.T) {
 	f := newFleet(t)
 	a := f.start(f.replicating("a"))
-	a.becomesReady(t)
+	f.settled()
 	a.put(t, "alone", 10)
 	const few = "min_replicas of kv is 2, but the cluster has only had 1 host"
 	a.awaitStatus(t, spec.TypeReplicationView{MinReplicas: 2, UnderReplicated: 1, BelowMinReplicas: 1},

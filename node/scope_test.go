@@ -35,7 +35,6 @@ func TestScopeHoldsWhenForwarded(t *testing.T) {
 		c.Roles = []string{"compute"}
 		f.start(c)
 		f.settled()
-		require.Eventually(t, f.nodes["c"].data.Activated, patience, poll)
 
 		for _, name := range []string{"b", "c"} {
 			reader := f.nodes[name].reader(t)

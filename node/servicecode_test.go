@@ -100,7 +100,7 @@ func testServiceFailures(t *testing.T) {
 	c.Sharding.HandoffTimeout, c.ShutdownTimeout, c.Sharding.BufferMessages = time.Hour, time.Hour, 64
 	m := f.start(c)
 	defer m.cancel()
-	m.becomesReady(t)
+	f.settled()
 	require.Equal(t, "200 1", m.hit(t, "x", "add"))
 
 	t.Log("Of an invalid answer nothing is kept. Caller and log get the path, and neither gets the state.")

@@ -42,7 +42,7 @@ func testShutdownLetsEffectsFinish(t *testing.T) {
 	c := f.servingAt("a", s.URL)
 	c.ShutdownTimeout = 2 * patience
 	m := f.start(c)
-	m.becomesReady(t)
+	f.settled()
 	require.Equal(t, "200 1", m.hit(t, "x", "mail"))
 	require.Eventually(t, func() bool { return attempts.Load() == 1 }, patience, poll)
 	m.cancel()
@@ -52,7 +52,7 @@ func testShutdownLetsEffectsFinish(t *testing.T) {
 	require.NoError(t, f.stop(m))
 
 	m = f.start(c)
-	m.becomesReady(t)
+	f.settled()
 	require.Equal(t, "200 1", m.hit(t, "x", "get"))
 	require.Eventually(t, func() bool { return answers.Load() > 0 }, patience, poll)
 	require.NoError(t, f.stop(m))

@@ -183,12 +183,10 @@ func TestTraceAcrossThreeNodes(t *testing.T) {
 	require.Equal(t, 200, a.postTraced(t, "stock/coffee", `{"reserve":0}`, ""))
 	c := start("c", "host")
 	require.Eventually(t, func() bool {
-		replicated := func(t sharding.TypeName) bool {
-			copies := b.data.Record(t, 0).Copies
-			return copies != nil && len(copies.Set) == 2
-		}
-		return replicated("order") && replicated("stock") && a.data.Activated() && b.data.Activated() &&
-			c.data.Activated()
+		return !slices.ContainsFunc(f.all(), func(m *member) bool {
+			order, stock := m.data.Record("order", 0).Copies, m.data.Record("stock", 0).Copies
+			return order == nil || stock == nil || len(order.Set) != 2 || len(stock.Set) != 2
+		})
 	}, patience, poll)
 	_, err := client.Call(t.Context(), a.api(t), spec.MoveShard, spec.PlaceRequest{Type: "stock", Shard: 0, Node: "c"})
 	require.NoError(t, err)

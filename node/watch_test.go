@@ -69,9 +69,6 @@ func startTallies(t *testing.T, shards int, edit func(*Config, *config.Type), na
 		f.start(c)
 		f.settled()
 	}
-	for _, m := range f.all() {
-		require.Eventually(t, m.data.Activated, patience, poll)
-	}
 	return f
 }
 
