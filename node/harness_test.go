@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -60,7 +61,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// sharedCodeCache is the directory of machine code for the nodes of newFleetWithBuiltins.
+// sharedCodeCache is the directory of machine code for the nodes that load a built-in strategy.
 var sharedCodeCache string
 
 // initCompression uses each of the process's zstd codecs once. They create channels on first use, and a channel that
@@ -200,6 +201,14 @@ func newFleetWithBuiltins(t *testing.T) *fleet {
 	return f
 }
 
+// codeCacheFor returns the shared cache if a configuration names a built-in strategy, and otherwise "".
+func codeCacheFor(c *Config) string {
+	if slices.ContainsFunc(c.Types, func(t Type) bool { return strings.HasPrefix(t.Strategy, "builtin:") }) {
+		return sharedCodeCache
+	}
+	return ""
+}
+
 // note checks I1 and I2 as the entities see them: nothing of an epoch begins after something of a higher one has, and
 // one epoch is one node's.
 func (f *fleet) note(s sharding.ShardID, e sharding.Epoch, n sharding.NodeID) {
@@ -302,6 +311,7 @@ func (f *fleet) tryStart(c *Config) (*member, error) {
 		platform:       f.platform(c.Name),
 		Started:        func(a Addresses) { started <- a },
 	}
+	opts.platform.codeCache = cmp.Or(f.codeCache, codeCacheFor(c))
 	n, err := New(c, opts, append([]sharding.Kind{f.kindFor(sharding.NodeID(c.Name))}, f.more...)...)
 	if err != nil {
 		return nil, err

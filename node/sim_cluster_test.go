@@ -167,6 +167,7 @@ func (m *simMachine) start() {
 
 			storeFS:     storeFS,
 			witnessDir:  witness,
+			codeCache:   codeCacheFor(m.cfg),
 			segmentSize: 64 << 10,
 			beforeSync:  m.disk.sync,
 			machine:     sys.MachineIn(fstest.MapFS{}),
