@@ -350,6 +350,9 @@ func (f *fleet) platform(machine string) *platform {
 	if bubble.Virtual(f.t) {
 		// Each virtual second would read a dozen files of the kernel, and each node would allocate a whole segment.
 		p.machine, p.segmentSize = sys.MachineIn(fstest.MapFS{}), 1<<20
+		if p.storeFS == nil {
+			p.storeFS = noPreallocation{vfs.Default}
+		}
 	}
 	if f.wall != nil {
 		p.wall = func() time.Time { return f.wall(machine) }
@@ -362,6 +365,21 @@ func (f *fleet) platform(machine string) *platform {
 	}
 	return p
 }
+
+// noPreallocation ignores Pebble's hints to reserve space, for which a file system in memory would clear every page.
+type noPreallocation struct{ vfs.FS }
+
+func (fs noPreallocation) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, c)
+	if err != nil {
+		return nil, err
+	}
+	return unreservedFile{f}, nil
+}
+
+type unreservedFile struct{ vfs.File }
+
+func (unreservedFile) Preallocate(_, _ int64) error { return nil }
 
 // stop ends a node as SIGTERM does, and gives Run's error.
 func (f *fleet) stop(m *member) error {
