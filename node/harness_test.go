@@ -133,12 +133,15 @@ type fleet struct {
 	hang  chan struct{}
 	alone bool // what is started now joins nobody
 
+	booted sharding.Instant // when the nodes' clock of leases read 0
+
 	more         []sharding.Kind // that nodes have beside the ledger
 	storeFS      vfs.FS          // nil: the machine's
 	codeCache    string          // empty: each node has its own
 	firstVersion uint8           // of the cluster; 0: the newest
 
 	leaderPatience, heartbeat, listen time.Duration // of what is started now
+	cooldown                          time.Duration // likewise: see longCooldown
 	version                           string        // that it tells the others; empty: this build's
 	resolver                          reach.Resolver
 	network                           *memnet.Network // nil: one without faults
@@ -163,6 +166,11 @@ type member struct {
 	log    *lockedBuffer
 }
 
+// longCooldown is the move_cooldown that suspends periodic rebalances. It counts from the last move, or else from 0 on
+// the clock of leases, which therefore starts with the fleet. A long rebalance_interval would also suspend the retries
+// of allocations and drains.
+const longCooldown = time.Hour
+
 // newFleet runs its nodes in virtual time if the test is in a bubble, and on real sockets otherwise.
 func newFleet(t *testing.T) *fleet {
 	if testing.Short() && !bubble.Virtual(t) {
@@ -174,6 +182,8 @@ func newFleet(t *testing.T) *fleet {
 		t:         t,
 		dir:       bubble.TempDir(t),
 		heartbeat: 2 * time.Second, // so that who leads does so until it ends or is cut off, on a busy machine too
+		cooldown:  longCooldown,
+		booted:    bubble.Clock(t)().Add(-time.Minute),
 		nodes:     map[string]*member{},
 		newest:    map[sharding.ShardID]sharding.Epoch{},
 		who:       map[sharding.ShardID]map[sharding.Epoch]sharding.NodeID{},
@@ -266,8 +276,8 @@ func (f *fleet) config(name string) *Config {
 	c.ShutdownTimeout = 20 * time.Second
 	c.Raft.HeartbeatTimeout = f.heartbeat
 	c.Sharding.LeaseTTL, c.Sharding.HandoffTimeout = 3*f.heartbeat, 5*time.Second
-	c.Sharding.RebalanceInterval = 300 * time.Millisecond
-	c.Sharding.MoveCooldown, c.Sharding.Settle = 100*time.Millisecond, 100*time.Millisecond
+	c.Sharding.RebalanceInterval, c.Sharding.Settle = 300*time.Millisecond, 100*time.Millisecond
+	c.Sharding.MoveCooldown = f.cooldown
 	ty := config.DefaultType()
 	ty.Name, ty.Entity, ty.Shards = "ledger", "ledger", numShards
 	ty.Strategy, ty.Budget = smallModule(f.t, "well-behaved"), time.Minute
@@ -279,6 +289,10 @@ func (f *fleet) config(name string) *Config {
 // hasty lets leaders and leases end sooner, of what is configured from now on. It is for tests that wait for just that,
 // because a busy machine ends them too.
 func (f *fleet) hasty() { f.heartbeat = 500 * time.Millisecond }
+
+// rebalancePeriodically turns on the periodic rebalances of what is configured from now on. Without them, a shard
+// stays where the test has put it, even after a join, and a strategy or its shadow gets no calls on an idle cluster.
+func (f *fleet) rebalancePeriodically() { f.cooldown = 100 * time.Millisecond }
 
 // start starts a node and waits until it serves HTTP. Without other addresses it joins the nodes that are there.
 func (f *fleet) start(c *Config) *member {
@@ -345,7 +359,9 @@ func runOn(t *testing.T, persistence string, f func(*testing.T)) {
 // platform returns the platform of a new process.
 func (f *fleet) platform(machine string) *platform {
 	p := osPlatform()
-	p.network, p.now = bubble.Network(f.t, machine), bubble.Clock(f.t)
+	p.network = bubble.Network(f.t, machine)
+	clock := bubble.Clock(f.t)
+	p.now = func() sharding.Instant { return clock() - f.booted }
 	p.storeFS, p.codeCache = f.storeFS, f.codeCache
 	if bubble.Virtual(f.t) {
 		// Each virtual second would read a dozen files of the kernel, and each node would allocate a whole segment.

@@ -43,10 +43,10 @@ func TestOperatingNames(t *testing.T) { bubble.Test(t, testOperatingNames) }
 func testOperatingNames(t *testing.T) {
 	f := newFleetWithBuiltins(t)
 	c := f.withNamedPoller("a")
-	c.Sharding.RebalanceInterval = time.Hour // or the strategy would undo the move below, which upsets the balance
+	c.Sharding.MoveCooldown = longCooldown // or the strategy would undo the move below, which upsets the balance
 	a := f.start(c)
 	c = f.withNamedPoller("b")
-	c.Roles, c.Sharding.RebalanceInterval = []string{"compute"}, time.Hour
+	c.Roles, c.Sharding.MoveCooldown = []string{"compute"}, longCooldown
 	b := f.start(c)
 	f.settled()
 	for _, name := range []string{"w1", "w2"} {

@@ -23,6 +23,7 @@ func TestShadowPromoteRollback(t *testing.T) { bubble.Test(t, testShadowPromoteR
 
 func testShadowPromoteRollback(t *testing.T) {
 	f := newFleet(t)
+	f.rebalancePeriodically()
 	leader, follower, third := threeVoters(f)
 	for s := range sharding.ShardID(numShards / 2) {
 		third.add(t, accountOn(s), 1)
@@ -138,6 +139,7 @@ func TestShadowOutlivesTheLeader(t *testing.T) { bubble.Test(t, testShadowOutliv
 
 func testShadowOutlivesTheLeader(t *testing.T) {
 	f := newFleet(t)
+	f.rebalancePeriodically()
 	leader, follower, third := threeVoters(f)
 	third.add(t, accountOn(1), 1)
 	wasm, err := os.ReadFile(smallModule(t, "log-some"))

@@ -31,8 +31,10 @@ import (
 	"github.com/droverhq/drover/worker"
 )
 
-// withPoller is the configuration of a node with a stored type and the worker type poller.
+// withPoller is the configuration of a node with a stored type and the worker type poller. It turns on periodic
+// rebalances, which give a new worker its share.
 func (f *fleet) withPoller(name string) *Config {
+	f.rebalancePeriodically()
 	c, ty := f.keeping(name), config.DefaultType()
 	ty.Name, ty.Entity, ty.Shards = "poller", config.EntityWorker, numShards
 	ty.Strategy, ty.Budget, ty.OnFinding = "builtin:leastshard", time.Minute, "enforce"
