@@ -156,7 +156,7 @@ func (c *cluster) add(name string, set ...string) *node {
 	return n
 }
 
-// start defines and starts nodes, and waits until all are ready.
+// start defines and starts nodes, and waits until all are ready and know each other.
 func (c *cluster) start(names ...string) []*node {
 	c.t.Helper()
 	var started []*node
@@ -168,7 +168,29 @@ func (c *cluster) start(names ...string) []*node {
 	for _, n := range started {
 		n.awaitReady()
 	}
+	if len(started) > 1 {
+		for _, n := range started {
+			n.awaitRegistered(names)
+		}
+	}
 	return started
+}
+
+// awaitRegistered waits until a node knows that these nodes have registered, which may be after it is ready itself.
+func (n *node) awaitRegistered(names []string) {
+	n.c.t.Helper()
+	eventually(n.c.t, fmt.Sprintf("node %s knows %v", n.name, names), func() error {
+		have, err := n.members()
+		if err != nil {
+			return err
+		}
+		for _, name := range names {
+			if have[name].Reads == 0 {
+				return fmt.Errorf("%s has not registered", name)
+			}
+		}
+		return nil
+	})
 }
 
 // node gives a node by name.
@@ -592,6 +614,7 @@ type member struct {
 	Incarnation          sharding.Incarnation
 	Leader, Voter        bool
 	Shards               int
+	Reads                int // the newest version that it reads; 0 until it has registered
 }
 
 func (n *node) members() (map[string]member, error) {
