@@ -24,6 +24,7 @@ func TestFindingsAreEnforced(t *testing.T) { bubble.Test(t, testFindingsAreEnfor
 
 func testFindingsAreEnforced(t *testing.T) {
 	f := newFleet(t)
+	f.rebalancePeriodically()
 	c := f.config("a")
 	a := f.start(c)
 	f.settled()
@@ -97,6 +98,7 @@ func TestGoalOnACluster(t *testing.T) { bubble.Test(t, testGoalOnACluster) }
 
 func testGoalOnACluster(t *testing.T) {
 	f := newFleet(t)
+	f.rebalancePeriodically()
 	c := f.config("a")
 	a := f.start(c)
 	f.settled()
