@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -60,7 +61,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// sharedCodeCache is the directory of machine code for the nodes of newFleetWithBuiltins.
+// sharedCodeCache is the directory of machine code for the nodes that load a built-in strategy.
 var sharedCodeCache string
 
 // initCompression uses each of the process's zstd codecs once. They create channels on first use, and a channel that
@@ -132,12 +133,15 @@ type fleet struct {
 	hang  chan struct{}
 	alone bool // what is started now joins nobody
 
+	booted sharding.Instant // when the nodes' clock of leases read 0
+
 	more         []sharding.Kind // that nodes have beside the ledger
 	storeFS      vfs.FS          // nil: the machine's
 	codeCache    string          // empty: each node has its own
 	firstVersion uint8           // of the cluster; 0: the newest
 
 	leaderPatience, heartbeat, listen time.Duration // of what is started now
+	cooldown                          time.Duration // likewise: see longCooldown
 	version                           string        // that it tells the others; empty: this build's
 	resolver                          reach.Resolver
 	network                           *memnet.Network // nil: one without faults
@@ -162,6 +166,11 @@ type member struct {
 	log    *lockedBuffer
 }
 
+// longCooldown is the move_cooldown that suspends periodic rebalances. It counts from the last move, or else from 0 on
+// the clock of leases, which therefore starts with the fleet. A long rebalance_interval would also suspend the retries
+// of allocations and drains.
+const longCooldown = time.Hour
+
 // newFleet runs its nodes in virtual time if the test is in a bubble, and on real sockets otherwise.
 func newFleet(t *testing.T) *fleet {
 	if testing.Short() && !bubble.Virtual(t) {
@@ -173,6 +182,8 @@ func newFleet(t *testing.T) *fleet {
 		t:         t,
 		dir:       bubble.TempDir(t),
 		heartbeat: 2 * time.Second, // so that who leads does so until it ends or is cut off, on a busy machine too
+		cooldown:  longCooldown,
+		booted:    bubble.Clock(t)().Add(-time.Minute),
 		nodes:     map[string]*member{},
 		newest:    map[sharding.ShardID]sharding.Epoch{},
 		who:       map[sharding.ShardID]map[sharding.Epoch]sharding.NodeID{},
@@ -198,6 +209,14 @@ func newFleetWithBuiltins(t *testing.T) *fleet {
 	f := newFleet(t)
 	f.codeCache = sharedCodeCache
 	return f
+}
+
+// codeCacheFor returns the shared cache if a configuration names a built-in strategy, and otherwise "".
+func codeCacheFor(c *Config) string {
+	if slices.ContainsFunc(c.Types, func(t Type) bool { return strings.HasPrefix(t.Strategy, "builtin:") }) {
+		return sharedCodeCache
+	}
+	return ""
 }
 
 // note checks I1 and I2 as the entities see them: nothing of an epoch begins after something of a higher one has, and
@@ -257,8 +276,8 @@ func (f *fleet) config(name string) *Config {
 	c.ShutdownTimeout = 20 * time.Second
 	c.Raft.HeartbeatTimeout = f.heartbeat
 	c.Sharding.LeaseTTL, c.Sharding.HandoffTimeout = 3*f.heartbeat, 5*time.Second
-	c.Sharding.RebalanceInterval = 300 * time.Millisecond
-	c.Sharding.MoveCooldown, c.Sharding.Settle = 100*time.Millisecond, 100*time.Millisecond
+	c.Sharding.RebalanceInterval, c.Sharding.Settle = 300*time.Millisecond, 100*time.Millisecond
+	c.Sharding.MoveCooldown = f.cooldown
 	ty := config.DefaultType()
 	ty.Name, ty.Entity, ty.Shards = "ledger", "ledger", numShards
 	ty.Strategy, ty.Budget = smallModule(f.t, "well-behaved"), time.Minute
@@ -270,6 +289,10 @@ func (f *fleet) config(name string) *Config {
 // hasty lets leaders and leases end sooner, of what is configured from now on. It is for tests that wait for just that,
 // because a busy machine ends them too.
 func (f *fleet) hasty() { f.heartbeat = 500 * time.Millisecond }
+
+// rebalancePeriodically turns on the periodic rebalances of what is configured from now on. Without them, a shard
+// stays where the test has put it, even after a join, and a strategy or its shadow gets no calls on an idle cluster.
+func (f *fleet) rebalancePeriodically() { f.cooldown = 100 * time.Millisecond }
 
 // start starts a node and waits until it serves HTTP. Without other addresses it joins the nodes that are there.
 func (f *fleet) start(c *Config) *member {
@@ -302,6 +325,7 @@ func (f *fleet) tryStart(c *Config) (*member, error) {
 		platform:       f.platform(c.Name),
 		Started:        func(a Addresses) { started <- a },
 	}
+	opts.platform.codeCache = cmp.Or(f.codeCache, codeCacheFor(c))
 	n, err := New(c, opts, append([]sharding.Kind{f.kindFor(sharding.NodeID(c.Name))}, f.more...)...)
 	if err != nil {
 		return nil, err
@@ -335,11 +359,16 @@ func runOn(t *testing.T, persistence string, f func(*testing.T)) {
 // platform returns the platform of a new process.
 func (f *fleet) platform(machine string) *platform {
 	p := osPlatform()
-	p.network, p.now = bubble.Network(f.t, machine), bubble.Clock(f.t)
+	p.network = bubble.Network(f.t, machine)
+	clock := bubble.Clock(f.t)
+	p.now = func() sharding.Instant { return clock() - f.booted }
 	p.storeFS, p.codeCache = f.storeFS, f.codeCache
 	if bubble.Virtual(f.t) {
 		// Each virtual second would read a dozen files of the kernel, and each node would allocate a whole segment.
 		p.machine, p.segmentSize = sys.MachineIn(fstest.MapFS{}), 1<<20
+		if p.storeFS == nil {
+			p.storeFS = noPreallocation{vfs.Default}
+		}
 	}
 	if f.wall != nil {
 		p.wall = func() time.Time { return f.wall(machine) }
@@ -352,6 +381,21 @@ func (f *fleet) platform(machine string) *platform {
 	}
 	return p
 }
+
+// noPreallocation ignores Pebble's hints to reserve space, for which a file system in memory would clear every page.
+type noPreallocation struct{ vfs.FS }
+
+func (fs noPreallocation) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, c)
+	if err != nil {
+		return nil, err
+	}
+	return unreservedFile{f}, nil
+}
+
+type unreservedFile struct{ vfs.File }
+
+func (unreservedFile) Preallocate(_, _ int64) error { return nil }
 
 // stop ends a node as SIGTERM does, and gives Run's error.
 func (f *fleet) stop(m *member) error {
@@ -372,17 +416,46 @@ func (f *fleet) awaitEnd(m *member) {
 	}
 }
 
-// settled waits until every node is ready and all see as many members.
+// settled waits until the running nodes have converged, so that a test can read from any of them. Each is ready, holds
+// a lease and knows the cluster's version. All follow the same leader, and have the same members and types. A version
+// that awaits its activation is not waited for, and neither are moves and replicas.
 func (f *fleet) settled() {
 	f.t.Helper()
 	all := f.all()
 	require.EventuallyWithT(f.t, func(t *assert.CollectT) {
+		at := slices.IndexFunc(all, func(m *member) bool { return m.raft != nil && m.raft.Leads() })
+		require.GreaterOrEqual(t, at, 0, "no node leads")
+		leader := all[at]
+		want := leader.clusterView()
+		want.Leader = leader.self
+		leader.raft.View(func() { want.Version = leader.raft.Machine.State().Version() })
+		for _, r := range want.Members {
+			running := slices.ContainsFunc(all, func(m *member) bool { return m.self == r.Member })
+			require.True(t, running, "%v is a member, but does not run", r.Member)
+		}
+		require.Len(t, want.Members, len(all), "the members")
 		for _, m := range all {
+			require.Equal(t, want, m.clusterView(), "what node %s knows", m.cfg.Name)
 			ready := m.admin.Ready()
 			require.True(t, ready.Ready, "node %s is not ready: %+v", m.cfg.Name, ready)
-			require.Equal(t, len(all), len(m.data.Members()), "the members that node %s sees", m.cfg.Name)
 		}
 	}, patience, poll)
+}
+
+// clusterView is what all nodes of a settled cluster agree on.
+type clusterView struct {
+	Leader  sharding.Member
+	Term    uint64
+	Version uint8 // 0 until the node's first lease
+	Members []protocol.MemberRecord
+	Types   []sharding.TypeName
+}
+
+func (m *member) clusterView() clusterView {
+	v := clusterView{Members: m.data.Members(), Types: m.data.Types()}
+	v.Leader, v.Term = m.data.Leader()
+	_, v.Version = m.data.Following()
+	return v
 }
 
 func (f *fleet) leader() *member {
