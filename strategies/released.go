@@ -49,6 +49,12 @@ var released = map[string]string{
 
 	// Revision 41bad07d.
 	"9deae1d4e329aee49c55f6be3ee569b5cfef454ceff432f5bdced150ef7e27a9": "rendezvous",
+
+	// Revision c259cd09.
+	"d4e8d938ac793f6ed767065f90803d0708f4a460ba802812effc3f0dbe164bae": "balanced",
+	"b73f997aaf21377906a9cdd9fee9b7eb03a331b8ed0dd108fded7b58eb19f8f0": "hash",
+	"4e8e123bc7347628bcd446e19b88aa090b654f9f261a01a99991b5151af475ca": "leastshard",
+	"e1469aa0f73898943a6b5e3ec732d1691dcf1e096d1c420959602d41ca2b26c7": "rendezvous",
 }
 
 // known are released and the modules of this build.

@@ -14,14 +14,7 @@ type exceptions struct {
 	changes []string
 }
 
-var allowed = exceptions{
-	moved: map[string]string{"internal/data/dataplane": "internal/entity/dataplane"},
-	changes: []string{
-		// The manual does not show how to write a Keeper.
-		"sharding: Keeper.Restore: removed",
-		"sharding: ReadAside: removed",
-	},
-}
+var allowed = exceptions{}
 
 // filter removes the allowed changes, and adds an entry for each exception that is no longer needed.
 func (e exceptions) filter(changes []string) []string {
