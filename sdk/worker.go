@@ -95,7 +95,7 @@ func (p project) addWorkerPackage(name string) error {
 	}
 	const drover, version = "github.com/droverhq/drover", "\n\ngo 1.26.0\n"
 	p["drover/go.mod"], p["go.sum"] = "module "+drover+version+library.Require, library.Sums
-	p["go.mod"] = "module example.org/" + name + version + "\nrequire " + drover + " v0.10.0\n" + library.Require +
+	p["go.mod"] = "module example.org/" + name + version + "\nrequire " + drover + " v0.11.0\n" + library.Require +
 		"\nreplace " + drover + " => ./drover\n"
 	return nil
 }

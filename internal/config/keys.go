@@ -464,8 +464,7 @@ var tables = []table{
 			{name: "on_finding", field: func(c *Config, i int) any { return &c.Types[i].OnFinding },
 				example: `"warn"`, standard: "`\"enforce\"`",
 				doc: "What follows if a strategy does harm in its rehearsal or on the cluster: warn or enforce. " +
-					"enforce also refuses the change, or rolls back one of the last ten minutes. If unset, it is " +
-					"warn until cluster version 14 is active."},
+					"enforce also refuses the change, or rolls back one of the last ten minutes."},
 			{name: "allow_findings", field: func(c *Config, i int) any { return &c.Types[i].AllowFindings },
 				doc: "Names of findings that are intended, such as unused-node. They are not reported."},
 			{

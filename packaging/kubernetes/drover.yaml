@@ -103,7 +103,7 @@ spec:
         # A StatefulSet cannot name a Secret for each pod, and a subPath mount is never updated. So only this container
         # mounts the keys of all pods. It keeps a copy of this pod's files for the node.
         - name: tls
-          image: "drover:v0.10.0"
+          image: "drover:v0.11.0"
           imagePullPolicy: IfNotPresent
           restartPolicy: Always
           args: [tls, copy, --from, /etc/drover/all-tls, --to, /etc/drover/tls, --watch]
@@ -131,7 +131,7 @@ spec:
             - {name: own-tls, mountPath: /etc/drover/tls}
       containers:
         - name: drover
-          image: "drover:v0.10.0"
+          image: "drover:v0.11.0"
           imagePullPolicy: IfNotPresent
           args: [run, --config, /etc/drover/node.toml]
           env:

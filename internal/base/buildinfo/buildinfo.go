@@ -13,11 +13,11 @@ import (
 
 // Release is the version of this source tree. scripts/dist.sh reads this line, and TestVersionsAgree compares the
 // manifests and the changelog with it.
-const Release = "v0.10.0"
+const Release = "v0.11.0"
 
 const module = "github.com/droverhq/drover"
 
-// version replaces Release if it is set at link time: -ldflags "-X …/internal/base/buildinfo.version=v0.10.0-rc.1".
+// version replaces Release if it is set at link time: -ldflags "-X …/internal/base/buildinfo.version=v0.11.0-rc.1".
 var version string
 
 // revision is set likewise where the toolchain is told to record no commit: what it records depends on the kind of

@@ -9,7 +9,7 @@ replicas: 3
 
 image:
   repository: drover
-  # Empty uses the chart's version, such as v0.10.0.
+  # Empty uses the chart's version, such as v0.11.0.
   tag: ""
   pullPolicy: IfNotPresent
   # Names of Secrets with credentials for the registry.

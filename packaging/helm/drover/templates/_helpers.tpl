@@ -131,7 +131,6 @@ certificate is then the first pod's, without which the others exit.
 - {name: DROVER_CA_FILE, value: /etc/drover/tls/ca.pem}
 {{- else }}
 - {name: DROVER_HTTP_ADVERTISE, value: $(POD_IP)}
-{{- /* A variable, because v0.9.0 would refuse the key in node.toml. */}}
 - {name: DROVER_HTTP_ALLOW_UNENCRYPTED, value: "true"}
 {{- end }}
 {{- with .Values.backup }}
