@@ -118,29 +118,20 @@ func testDefaultsLoseNoWrite(t *testing.T) {
 	}
 }
 
-// A rollback could not lower min_replicas, so the defaults wait for the activation, and announce what they will copy.
-func TestDefaultReplicasBeginWithTheActivation(t *testing.T) {
+// A cluster that can still roll back has the default replicas too.
+func TestDefaultReplicasNeedNoActivation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFleet(t)
-		f.firstVersion = protocol.VersionOfSafeDefaults - 1
+		f.firstVersion = protocol.OldestPeer
 		for _, name := range []string{"a", "b", "c"} {
 			f.start(f.byDefault(name))
 			f.settled()
 		}
 		a := f.all()[0]
 		a.adds(t)
-		bubble.Sleep(10 * time.Second)
-		f.awaitReplicas(1, 1)
-		warnings := a.replicationWarnings(t)
-		require.Len(t, warnings, 3)
-		assert.Contains(t, warnings[0], "gets 2 standbys once cluster version 14 is active")
-		assert.Contains(t, fmt.Sprint(warnings), "about 1 MiB more")
-
-		_, err := a.admin.Activate(t.Context())
-		require.NoError(t, err)
 		f.awaitReplicas(3, 2)
-		bubble.Sleep(10 * time.Second) // each node learns of the activation with its next lease
 		assert.Empty(t, a.replicationWarnings(t))
+		assert.EqualValues(t, protocol.OldestPeer, a.data.Authority().Active)
 	})
 }
 

@@ -54,11 +54,11 @@ func testFindingsAreEnforced(t *testing.T) {
 	a.add(t, accountOn(4), 1)
 }
 
-// Under cluster version 13, on_finding keeps its old default, and a new type gets no policy that carries a search.
-func TestSearchAndEnforcementBeginWithTheActivation(t *testing.T) {
+// A cluster that can still roll back takes policies that carry a search, and enforces findings by default.
+func TestSearchAndEnforcementNeedNoActivation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFleet(t)
-		f.firstVersion = protocol.VersionOfSafeDefaults - 1
+		f.firstVersion = protocol.OldestPeer
 		terms, err := os.ReadFile("../host/testdata/search/policy.wasm")
 		require.NoError(t, err)
 		search, err := os.ReadFile("../host/testdata/search/search.wasm")
@@ -70,18 +70,7 @@ func TestSearchAndEnforcementBeginWithTheActivation(t *testing.T) {
 		a := f.start(c)
 		f.settled()
 		bubble.Sleep(10 * time.Second)
-		a.awaitLog(t, "drover cluster upgrade --activate")
 		all, err := a.strategies.All(t.Context())
-		require.NoError(t, err)
-		require.Len(t, all, 1, "the worker type is left out")
-		assert.Zero(t, all[0].Seq)
-		assert.False(t, all[0].Policy.Enforce)
-		assert.Len(t, all[0].Rejected, 1)
-
-		_, err = a.admin.Activate(t.Context())
-		require.NoError(t, err)
-		bubble.Sleep(10 * time.Second)
-		all, err = a.strategies.All(t.Context())
 		require.NoError(t, err)
 		require.Len(t, all, 2)
 		for _, s := range all {
@@ -89,6 +78,10 @@ func TestSearchAndEnforcementBeginWithTheActivation(t *testing.T) {
 			assert.True(t, s.Policy.Enforce)
 			assert.Empty(t, s.Rejected)
 		}
+
+		shadow := httpapi.SwapRequest{Type: "ledger", Module: host.Link(terms, search), Shadow: true}
+		require.NoError(t, second(a.admin.Swap(t.Context(), shadow)))
+		assert.EqualValues(t, protocol.OldestPeer, a.data.Authority().Active)
 	})
 }
 
@@ -135,7 +128,7 @@ func testGoalOnACluster(t *testing.T) {
 	}
 }
 
-// awaitEnforcement waits for the default of on_finding, which a first node offers once it knows the cluster version.
+// awaitEnforcement waits for the default of on_finding to be in the log.
 func (m *member) awaitEnforcement(t *testing.T) {
 	t.Helper()
 	require.Eventually(t, func() bool {

@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -13,7 +14,6 @@ import (
 	"github.com/droverhq/drover/durable"
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
-	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/sharding"
 )
@@ -70,19 +70,11 @@ func (b *billing) counts() (keys, runs int) {
 	return len(b.keys), b.runs
 }
 
-// restoreAfterBilling backs up a subscription, lets it be billed, and restores it into a new cluster.
-func restoreAfterBilling(t *testing.T, version uint8, overdue bool) (*billing, *member) {
-	b, m, file := replaceAfterBilling(t, version, overdue)
-	require.NoError(t, m.api(t).Restore(t.Context(), bytes.NewReader(file)))
-	bubble.Sleep(10 * time.Second)
-	return b, m
-}
-
-// replaceAfterBilling is restoreAfterBilling up to the restore. It also returns the backup.
-func replaceAfterBilling(t *testing.T, version uint8, overdue bool) (*billing, *member, []byte) {
+// newBilling returns a provider, and a function that starts the only node of a new cluster with its kind.
+func newBilling(t *testing.T) (*billing, *fleet, func(name string) *member) {
 	b, f := &billing{keys: map[string]string{}}, newFleet(t)
-	f.more, f.firstVersion = []sharding.Kind{b.kind()}, version
-	start := func(name string) *member {
+	f.more = []sharding.Kind{b.kind()}
+	return b, f, func(name string) *member {
 		c := f.keeping(name)
 		c.Types = c.Types[:1]
 		c.Types[0].Name, c.Types[0].Entity = "subscription", "subscription"
@@ -90,47 +82,57 @@ func replaceAfterBilling(t *testing.T, version uint8, overdue bool) (*billing, *
 		m.becomesReady(t)
 		return m
 	}
-	m := start("old")
-	ask := func(message string) {
-		_, err := m.api(t).Ask(t.Context(), "subscription", "ada", []byte(message), "", patience)
-		require.NoError(t, err)
-	}
-	ask(`{"subscribe":""}`)
-	var file bytes.Buffer
-	require.NoError(t, m.backups.Backup(t.Context(), &file, true))
-	ask(`{"touch":""}`) // the backup lacks this write, which takes a number
-	if overdue {
-		bubble.Sleep(70 * time.Second)
-		keys, _ := b.counts()
-		require.Equal(t, 4, keys)
-	}
-	require.NoError(t, f.stop(m))
-
-	f.firstVersion = 0
-	return b, start("new"), file.Bytes()
 }
 
 func TestRestoredWorkRepeatsUnderItsFirstKeys(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		b, _ := restoreAfterBilling(t, 0, true)
+		b, f, start := newBilling(t)
+		m := start("old")
+		ask := func(message string) {
+			_, err := m.api(t).Ask(t.Context(), "subscription", "ada", []byte(message), "", patience)
+			require.NoError(t, err)
+		}
+		ask(`{"subscribe":""}`)
+		var file bytes.Buffer
+		require.NoError(t, m.backups.Backup(t.Context(), &file, true))
+		ask(`{"touch":""}`) // the backup lacks this write, which takes a number
+		bubble.Sleep(70 * time.Second)
+		keys, _ := b.counts()
+		require.Equal(t, 4, keys)
+		require.NoError(t, f.stop(m))
+
+		require.NoError(t, start("new").api(t).Restore(t.Context(), &file))
+		bubble.Sleep(10 * time.Second)
 		keys, runs := b.counts()
 		assert.Equal(t, 8, runs)
 		assert.Equal(t, 4, keys)
 	})
 }
 
+// The backups were taken under cluster version 13 in the year 2000, and have one subscription each. Its alarm is bill,
+// a minute later, or touch, in the year 2114.
 func TestARestoreHoldsWorkWhoseKeysWouldChange(t *testing.T) {
+	file, err := os.ReadFile("testdata/overdue-version-13.backup")
+	require.NoError(t, err)
+	notDue, err := os.ReadFile("testdata/not-due-version-13.backup")
+	require.NoError(t, err)
+	open := func(t *testing.T) (*billing, *member) {
+		b, _, start := newBilling(t)
+		return b, start("new")
+	}
 	bubble.Run(t, "overdue", func(t *testing.T) {
-		b, m := restoreAfterBilling(t, protocol.VersionOfSafeDefaults-1, true)
+		b, m := open(t)
+		require.NoError(t, m.api(t).Restore(t.Context(), bytes.NewReader(file)))
+		bubble.Sleep(10 * time.Second)
 		_, runs := b.counts()
-		require.Equal(t, 4, runs)
+		require.Zero(t, runs)
 		require.NoError(t, client.Do(t.Context(), m.api(t), spec.Release, spec.None{}))
 		bubble.Sleep(5 * time.Second)
 		_, runs = b.counts()
-		assert.Equal(t, 8, runs)
+		assert.Equal(t, 4, runs)
 	})
 	bubble.Run(t, "only if asked, for some types", func(t *testing.T) {
-		b, m, file := replaceAfterBilling(t, protocol.VersionOfSafeDefaults-1, true)
+		b, m := open(t)
 		require.Error(t, m.api(t).Restore(t.Context(), bytes.NewReader(file), "subscription"))
 		bubble.Sleep(10 * time.Second)
 		assert.False(t, m.data.Held())
@@ -138,10 +140,12 @@ func TestARestoreHoldsWorkWhoseKeysWouldChange(t *testing.T) {
 		bubble.Sleep(10 * time.Second)
 		assert.True(t, m.data.Held())
 		_, runs := b.counts()
-		assert.Equal(t, 4, runs)
+		assert.Zero(t, runs)
 	})
 	bubble.Run(t, "not due yet", func(t *testing.T) {
-		_, m := restoreAfterBilling(t, protocol.VersionOfSafeDefaults-1, false)
+		_, m := open(t)
+		require.NoError(t, m.api(t).Restore(t.Context(), bytes.NewReader(notDue)))
+		bubble.Sleep(10 * time.Second)
 		assert.False(t, m.data.Held())
 	})
 }

@@ -2,39 +2,28 @@ package node
 
 import (
 	"bytes"
+	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/placement/coordinator"
-	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
 
-// The same file has meant min_replicas = 1 in the old cluster, and means 2 in the new one.
+// The backup is of three nodes under cluster version 13, where the same file has meant min_replicas = 1, and an
+// operator has set 3. The file means 2 in the new cluster.
 func TestARestoreRaisesTheDefaultMinReplicas(t *testing.T) {
-	start := func(t *testing.T, version uint8) *fleet {
+	file, err := os.ReadFile("testdata/minimum-version-13.backup")
+	require.NoError(t, err)
+	bubble.Test(t, func(t *testing.T) {
 		f := newFleet(t)
-		f.firstVersion = version
 		for _, name := range []string{"a", "b", "c"} {
 			c := f.byDefault(name)
 			c.Types[0].Standby = 2
 			f.start(c)
 			f.settled()
 		}
-		return f
-	}
-	var file bytes.Buffer
-	bubble.Test(t, func(t *testing.T) {
-		f := start(t, protocol.VersionOfSafeDefaults-1)
-		f.leader().adds(t)
-		require.NoError(t, f.leader().raft.Commit(t.Context(), coordinator.SetMinReplicas{Type: "counter", Min: 3}))
-		f.awaitReplicas(3, 3)
-		require.NoError(t, f.leader().backups.Backup(t.Context(), &file, true))
-	})
-	bubble.Test(t, func(t *testing.T) {
-		f := start(t, 0)
-		require.NoError(t, f.leader().api(t).Restore(t.Context(), &file))
+		require.NoError(t, f.leader().api(t).Restore(t.Context(), bytes.NewReader(file)))
 		f.awaitReplicas(3, 3)
 	})
 }

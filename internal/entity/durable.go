@@ -39,7 +39,7 @@ func (r *Runtime) hostConfig() durablehost.Config {
 	return durablehost.Config{
 		Name: c.Type, NewKeeper: c.Kind.NewKeeper, System: c.System, Service: c.Service, Workers: r.group,
 		History: c.Habits.History, Remember: c.Habits.Remember,
-		Now: c.Now, Wall: c.Wall, AwaitClock: c.AwaitClock, Version: c.Version, Held: c.Held, LostAt: c.LostAt,
+		Now: c.Now, Wall: c.Wall, AwaitClock: c.AwaitClock, Held: c.Held, LostAt: c.LostAt,
 		Logger: c.Logger, Warnings: &r.warned, Tracer: c.Tracer, Panicked: c.Panicked, SendRefused: c.SendRefused,
 	}
 }

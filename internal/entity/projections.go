@@ -21,7 +21,7 @@ func (r *Runtime) newProjections() *projection.Type {
 	}
 	return projection.NewType(projection.Config{
 		Type: c.Type, NewKeeper: c.Kind.NewKeeper, Service: c.Service, Wall: c.Wall, Held: c.Held,
-		Layout: r.splits.layout.Load, Logger: c.Logger, Version: c.Version,
+		Layout: r.splits.layout.Load, Logger: c.Logger,
 		Shard: func(id sharding.ShardID) *projection.Shard {
 			if s := r.shards.get(id); s != nil {
 				return s.hosts.Projections

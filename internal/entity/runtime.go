@@ -98,8 +98,6 @@ type Config struct {
 	// System sends what such entities send.
 	System sharding.System
 	Habits Habits
-	// Version returns the active cluster version. Default: the newest.
-	Version func() uint8
 	// Cache passivates entities that keep state when memory is short. The types of a node share it. Default: none.
 	Cache *Cache
 	// Withdrawals are the asks that are not to be started. Default: none.

@@ -143,6 +143,6 @@ type SenderDone struct {
 	From   uint64
 	Seq    uint64
 	// Confirmed is true if the notice has followed the messages all the way, and false if they may still arrive by
-	// another route. It is nil if the sender has not stated it.
+	// another route. A notice with Seq 0 leaves it nil, which counts as false.
 	Confirmed *bool
 }

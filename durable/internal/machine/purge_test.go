@@ -33,10 +33,7 @@ type dataRig struct {
 	elapsed time.Duration
 	service *textService // nil for a compiled-in kind
 	full    bool         // the disk
-	v13     bool         // cluster version 14 is not active
 }
-
-func (r *dataRig) Supports(keeper.Feature) bool { return !r.v13 }
 
 func (r *dataRig) Generation() uint64 { return 1 }
 

@@ -52,10 +52,6 @@ func TestDerivedKeys(t *testing.T) {
 	require.NoError(t, other.handle(wire.JSONCommand("arm", []byte("5000000000"))).Err)
 	assert.Equal(t, key, keyOf(other, "4000000000"), "other writes change nothing")
 	assert.NotEqual(t, key, keyOf(armingRig(t), "4000000001"), "an alarm for another time is other work")
-
-	old := armingRig(t)
-	old.v13 = true
-	assert.Zero(t, keyOf(old, "4000000000"), "older nodes would drop it")
 }
 
 func TestDueAtOfSendsAndEffects(t *testing.T) {

@@ -179,7 +179,7 @@ func (sc serviceClient) stageDecision(w *program.Work, d *decision, read bool) (
 	switch {
 	case o.Bad != nil:
 		err = fmt.Errorf("%w: %s", sharding.ErrBadMessage, wire.Truncate(*o.Bad, wire.MaxErrorText))
-		code, _ := reason.ParseReply(err.Error()) // an outcome has no code
+		code := reason.ParseReply(err.Error()) // an outcome has no code
 		return nil, reason.With(code, err)
 	case o.Failed != nil:
 		return nil, errors.New("the turn has failed: " + wire.Truncate(*o.Failed, wire.MaxErrorText))

@@ -213,7 +213,6 @@ func TestLoadQueries(t *testing.T) {
 func TestViewsUseAverages(t *testing.T) {
 	reports, members := spread(2, 400, func(int) uint32 { return 0 })
 	for node, fast := range map[sharding.NodeID]uint32{"n0": 600, "n1": 400} {
-		reports[node].Averaged = true
 		for i := range reports[node].Shards {
 			reports[node].Shards[i].Traffic.Fast = fast
 		}

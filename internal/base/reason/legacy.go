@@ -3,7 +3,6 @@ package reason
 import (
 	"regexp"
 	"strings"
-	"time"
 )
 
 // Releases up to v0.6.0 send no codes, and match texts instead. So the texts in this file are part of the protocols,
@@ -18,25 +17,17 @@ var unknownEffect = regexp.MustCompile(`^(Error: )?(unknown effect ["']|the kind
 var olderRelease = regexp.MustCompile(`^(not-durable: )?the release of the entity's owner does not know|` +
 	`^this node does not know .*` + UnknownCallText + `$`)
 
-var labels = map[string]Code{"deadline": Deadline, "forsaken": NoSuccessor, "waiting": StoreOffline}
-
-// ParseReply returns the code and the Error.Wait for the text of a node that could not handle a message or store it.
-func ParseReply(text string) (Code, time.Duration) {
-	rest, ofType := strings.CutPrefix(text, "overloaded: the entities of this type on the owner's node wait for about ")
+// ParseReply returns the code for the text of a replica's refusal of a record, or of a service's outcome "bad".
+func ParseReply(text string) Code {
 	switch {
-	case ofType:
-		wait, _ := time.ParseDuration(rest) // 0 if it is invalid
-		return Overloaded, max(wait, 0)
-	case strings.HasPrefix(text, "overloaded: "), text == "mailbox_full":
-		return Overloaded, 0
 	case strings.Contains(text, InternalCommandText):
-		return InternalCommand, 0
+		return InternalCommand
 	case strings.Contains(text, "the disk of data_dir is full"):
-		return DiskFull, 0
+		return DiskFull
 	case strings.Contains(text, "the shard is being restored from a backup, and the restore has to finish first"):
-		return Restoring, 0
+		return Restoring
 	}
-	return max(labels[text], Other), 0
+	return Other
 }
 
 // OfOperation returns the code that was sent with the error of an operator's request, or else that of its text.

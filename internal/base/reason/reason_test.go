@@ -4,15 +4,11 @@ import (
 	"fmt"
 	"io"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/droverhq/drover/internal/base/admission"
 	"github.com/droverhq/drover/internal/base/reason"
 	"github.com/droverhq/drover/internal/datamodel/keeper"
-	"github.com/droverhq/drover/internal/entity"
-	"github.com/droverhq/drover/internal/entity/region"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/shardlog"
 )
@@ -39,40 +35,24 @@ func TestWithKeepsTextAndChain(t *testing.T) {
 	assert.Same(t, io.EOF, reason.With(reason.Other, io.EOF))
 }
 
-// The literals are what v0.6.0 sends and matches. Each producer keeps its text, and the text gives the producer's code.
+// These texts arrive without a code. Each producer keeps its text, and the text gives the producer's code.
 func TestReleasedReplies(t *testing.T) {
-	const ofType = "overloaded: the entities of this type on the owner's node wait for about "
 	for _, c := range []struct {
 		text string
 		err  error
 	}{
-		{ofType + "1.043s", admission.TypeRefusal(1043100 * time.Microsecond)},
-		{"overloaded: the entities of this shard key or request wait for about 1s",
-			admission.TenantRefusal(time.Second)},
-		{"overloaded: the entity has a backlog of 3 messages, and a new one would wait for about 1s",
-			admission.EntityRefusal(time.Second, 3)},
-		{"overloaded: the entity could not start the message in time", admission.ErrExpired},
 		{"the store is not accepting writes: the disk of data_dir is full", journal.ErrDiskFull},
 		{"the shard is being restored from a backup, and the restore has to finish first", shardlog.ErrSealed},
-		{"mailbox_full", reason.New(reason.Overloaded, entity.WhyFull)},
-		{"deadline", reason.New(reason.Deadline, region.DeadDeadline)},
-		{"forsaken", reason.New(reason.NoSuccessor, region.DeadForsaken)},
-		{"waiting", reason.New(reason.StoreOffline, region.DeadWaiting)},
 		{"only the entity itself can cause the command",
 			reason.New(reason.InternalCommand, reason.InternalCommandText)},
-		{ofType + "x", reason.New(reason.Overloaded, ofType+"x")},
-		{ofType + "-1s", reason.New(reason.Overloaded, ofType+"-1s")},
 	} {
 		assert.EqualError(t, c.err, c.text)
 		var want *reason.Error
 		if assert.ErrorAs(t, c.err, &want) {
-			code, wait := reason.ParseReply(c.text)
-			assert.Equal(t, want.Code, code, c.text)
-			assert.Equal(t, want.Wait, wait, c.text)
+			assert.Equal(t, want.Code, reason.ParseReply(c.text), c.text)
 		}
 	}
-	code, _ := reason.ParseReply("context deadline exceeded")
-	assert.Equal(t, reason.Other, code)
+	assert.Equal(t, reason.Other, reason.ParseReply("context deadline exceeded"))
 }
 
 func TestReleasedOperations(t *testing.T) {

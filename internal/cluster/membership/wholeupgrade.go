@@ -21,7 +21,7 @@ import (
 )
 
 // UpgradeHint is the next step for a node whose release cannot run in its cluster.
-const UpgradeHint = "a rolling upgrade needs v0.9.0 with cluster version 13 active: put this node's previous " +
+const UpgradeHint = "a rolling upgrade needs v0.10.0 with cluster version 14 active: put this node's previous " +
 	"release back, and upgrade to that first; or stop all nodes, the upgraded ones first, back them up, and start " +
 	"them all on the new release (docs/operations/upgrade.md)"
 

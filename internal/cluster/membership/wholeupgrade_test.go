@@ -21,9 +21,9 @@ func (releases) CommonVersion(_ context.Context, to transport.Target) (uint8, er
 	switch to.Addr {
 	case "new":
 		return protocol.Newest, nil
-	case "v0.9.0":
+	case "v0.10.0":
 		return protocol.OldestPeer, nil
-	case "v0.8.0":
+	case "v0.9.0":
 		return 0, &transport.HandshakeError{Reason: transport.ReasonVersion}
 	}
 	return 0, errors.New("no answer")
@@ -36,8 +36,8 @@ func TestOlderNodes(t *testing.T) {
 	}{
 		{logged: "silent"},
 		{logged: "silent", up: "new"},
-		{logged: "v0.8.0", older: true},
-		{logged: "silent", up: "v0.9.0", older: true},
+		{logged: "v0.9.0", older: true},
+		{logged: "silent", up: "v0.10.0", older: true},
 		{logged: "silent", up: "silent", unknown: true},
 	} {
 		u := &wholeUpgrade{self: "a", peers: peers.New(sharding.Member{Node: "a"}), transport: releases{}}

@@ -159,7 +159,7 @@ type DataReply struct {
 
 	Warning string `cbor:"19,keyasint,omitempty"` // about a state that was stored all the same
 
-	Clock Clock `cbor:"20,keyasint,omitzero"` // after a step of Purge, from cluster version 14
+	Clock Clock `cbor:"20,keyasint,omitzero"` // after a step of Purge
 }
 
 // EncodeData encodes a request or a reply as a payload.

@@ -27,8 +27,6 @@ type Host interface {
 	// Selector reads the rows that are Selectable, including those of all earlier outcomes. It waits for no commit, so
 	// other rows may lack their latest changes.
 	Selector
-	// Supports reports whether the entity may use a feature, because every node understands it.
-	Supports(Feature) bool
 	// Generation returns a random number that changes whenever the entity's shard starts on a node.
 	Generation() uint64
 	// Slow reports whether the present call of Handle has taken so long that it should run no further command.
@@ -63,17 +61,12 @@ type Host interface {
 	Outdated() bool
 }
 
-// Feature is a set of rows and messages. Its value is the cluster version that has introduced it, which repeats a
-// constant of package protocol: a service in WebAssembly should not have to link that.
-type Feature uint8
-
 // Defaults is embedded by a Host that is not a node. It has no history, no service and no limit on time.
 type Defaults struct{}
 
 // CommittedRows implements Host, as do the following methods.
 func (Defaults) CommittedRows([]byte, int) ([]sharding.Row, error) { return nil, errors.ErrUnsupported }
 
-func (Defaults) Supports(Feature) bool     { return true }
 func (Defaults) Generation() uint64        { return 0 }
 func (Defaults) Slow() bool                { return false }
 func (Defaults) CancelAttempt(uint64)      {}

@@ -117,7 +117,6 @@ func (p *Plane) addRegion(t Type, first ...region.Event) *shell {
 			Habits:     t.Habits,
 			Service:    t.Service,
 			System:     system{p, &s.sent},
-			Version:    p.version,
 			Commits:    &s.latencies.Commits,
 			Waits:      &s.latencies.Waits,
 			Tracer:     p.cfg.Tracer,

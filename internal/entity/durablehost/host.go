@@ -64,8 +64,6 @@ type Config struct {
 	Held func() bool
 	// LostAt, if set, returns protocol.TypeDelta.LostAt.
 	LostAt func(sharding.TypeName) uint64
-	// Version returns the active cluster version. nil: the newest.
-	Version func() uint8
 
 	Logger   *slog.Logger
 	Warnings *logging.Limiter

@@ -71,11 +71,6 @@ func (k keeperHost) Generation() uint64          { return k.host.shard.Log.Gener
 func (k keeperHost) History() time.Duration      { return k.host.shard.Type.History }
 func (k keeperHost) CancelAttempt(number uint64) { k.host.outbox.cancel(number) }
 
-func (k keeperHost) Supports(f keeper.Feature) bool {
-	active := k.host.shard.Type.Version
-	return active == nil || active() >= uint8(f)
-}
-
 // Only the test kit checks each turn (Audits), reports a change of state without an event (Unsaved), or simulates an
 // older release of the program (Outdated). See keeper.Host.
 func (keeperHost) Audits() bool   { return false }

@@ -214,15 +214,6 @@ func (r *Receiver) HoldsAny(sender sharding.Member, numbers Range) bool {
 	})
 }
 
-// IsConfirmed reports whether a notice that a peer has brought is confirmed. One that v0.9.0 sends before its
-// first lease does not say. It is taken to be, unless it comes from its sender and that is not the source.
-func (r *Receiver) IsConfirmed(n *protocol.SenderDone, from sharding.Member) bool {
-	if n.Confirmed != nil {
-		return *n.Confirmed
-	}
-	return from != n.Sender || from == r.source
-}
-
 // delete forgets a window, unless it is that of this node, to which the caller may keep a pointer.
 func (r *Receiver) delete(w *Window) {
 	if w.sender != w.quota.self {

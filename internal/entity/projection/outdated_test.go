@@ -15,7 +15,6 @@ import (
 	"github.com/droverhq/drover/internal/datamodel/contract"
 	"github.com/droverhq/drover/internal/datamodel/index"
 	"github.com/droverhq/drover/internal/datamodel/keeper"
-	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/sharding"
 )
@@ -139,16 +138,6 @@ func TestAPutAfterADeploymentComparesOnlyItsEntity(t *testing.T) {
 	assert.EqualValues(t, 1, kind.calls.Load())
 	m.writeState("d", `{"old":1}`, keeper.Changes{})
 	assert.True(t, m.settled().Outdated)
-}
-
-// Nodes of cluster version 13 would neither delete a verdict nor read a doubt.
-func TestOlderClusterGetsOnlyTheFlag(t *testing.T) {
-	m, _ := newComparedShard(t, 1, "n")
-	m.typ.cfg.Version = func() uint8 { return protocol.VersionOfSafeDefaults - 1 }
-	require.False(t, m.settled().Outdated)
-	assert.Len(t, m.rowsOf(1), 1, "the match of a")
-	m.writeState("d", `{"old":1}`, keeper.Changes{})
-	assert.Equal(t, Result{Count: 1, Outdated: true}, m.settled())
 }
 
 type describedService struct {

@@ -283,7 +283,7 @@ func (r *Region) acceptNotice(sh *shard, from sharding.Member, n *protocol.Sende
 	switch numbers := (ordering.Range{From: n.From, To: n.Seq}); {
 	case n.Seq == 0:
 		w.StopWaiting()
-	case sh.receiver.IsConfirmed(n, from) && !sh.forwarder.Bypasses(n.Epoch, sh.epoch):
+	case n.Confirmed != nil && *n.Confirmed && !sh.forwarder.Bypasses(n.Epoch, sh.epoch):
 		w.Settle(numbers)
 	default:
 		w.GiveUp(numbers)

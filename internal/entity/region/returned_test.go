@@ -83,7 +83,9 @@ func (o *secondOwner) handOff(n int) (last uint64, dead int) {
 
 // Number 3 is missing, and x has handled 4. If 3 may still arrive, no later owner must be able to start it.
 func TestRenumberingReopensNoNumberThatMayStillArrive(t *testing.T) {
-	notice := protocol.SenderDone{Type: "t", Epoch: 2, Sender: member("s"), From: 1, Seq: 3}
+	notice := func(isConfirmed bool) protocol.SenderDone {
+		return protocol.SenderDone{Type: "t", Epoch: 2, Sender: member("s"), From: 1, Seq: 3, Confirmed: &isConfirmed}
+	}
 	for name, c := range map[string]struct {
 		via  string // the way of 1 and 2
 		skip Event
@@ -91,8 +93,8 @@ func TestRenumberingReopensNoNumberThatMayStillArrive(t *testing.T) {
 		dead int
 	}{
 		"the source is gone":               {"z", session.MemberGone{Member: member("z")}, 3, 1},
-		"the sender has lost the source":   {"z", SenderDoneArrived{member("s"), notice}, 3, 1},
-		"the source has refused it":        {"z", SenderDoneArrived{member("z"), notice}, 2, 0},
+		"the sender has lost the source":   {"z", SenderDoneArrived{member("s"), notice(unconfirmed)}, 3, 1},
+		"the source has refused it":        {"z", SenderDoneArrived{member("z"), notice(confirmed)}, 2, 0},
 		"it was lost on the direct stream": {"s", Ticked{}, 2, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

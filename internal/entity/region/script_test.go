@@ -191,11 +191,12 @@ func (s *regionScript) run(t *testing.T, d *datadriven.TestData) string {
 	case "sender-done":
 		from, to := a.span()
 		ev = SenderDoneArrived{a.member("from"), protocol.SenderDone{
-			Type:   "t",
-			Epoch:  sharding.Epoch(a.num("epoch")),
-			Sender: a.member("sender"),
-			From:   from,
-			Seq:    to,
+			Type:      "t",
+			Epoch:     sharding.Epoch(a.num("epoch")),
+			Sender:    a.member("sender"),
+			From:      from,
+			Seq:       to,
+			Confirmed: new(confirmed),
 		}}
 	case "closed":
 		ev = PeerClosed{a.member("peer")}

@@ -588,7 +588,10 @@ func (w *world) lie(n, liar *wnode) {
 	case 0:
 		w.step(n, SenderDoneArrived{
 			liar.self,
-			protocol.SenderDone{Type: "t", Shard: shard, Epoch: epoch, Sender: sender, From: 1 + seq/2, Seq: seq},
+			protocol.SenderDone{
+				Type: "t", Shard: shard, Epoch: epoch, Sender: sender, From: 1 + seq/2, Seq: seq,
+				Confirmed: new(sender != liar.self),
+			},
 		})
 	case 1:
 		w.step(n, SenderMovedArrived{

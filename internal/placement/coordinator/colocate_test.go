@@ -271,7 +271,7 @@ func TestTheLeadingStrategyAndTheCaptureSeeTheMetricsOfTheGroup(t *testing.T) {
 func TestTheLeadingStrategySeesTheLoadOfItsGroup(t *testing.T) {
 	g := newGroup(t, 0, nil, "a", "b")
 	g.ask(Pause{On: true})
-	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, State: &protocol.StateLoad{}}
+	load := &protocol.NodeLoad{Entities: new(uint64), State: &protocol.StateLoad{}}
 	for _, s := range []metadata.TypeShard{{Type: "f", Shard: 0}, {Type: "f", Shard: 6}, {Type: "t", Shard: 0}} {
 		busy := busyShard
 		busy.Type, busy.Shard = s.Type, s.Shard
@@ -296,7 +296,7 @@ func TestTheLeadingStrategySeesTheLoadOfItsGroup(t *testing.T) {
 		[]pluginapi.Figure{l.Busy, l.Handled, l.Delay})
 
 	other := g.shards()[1].Owner
-	g.do(Received{other, &protocol.Renew{Load: &protocol.NodeLoad{Entities: new(uint64), Averaged: true}}})
+	g.do(Received{other, &protocol.Renew{Load: &protocol.NodeLoad{Entities: new(uint64)}}})
 	require.Empty(t, g.ask(MoveShard{Type: "t", To: other.Node}).Code)
 	g.settle()
 	check(other.Node) // the pause holds the followers back, and they count where they will go
@@ -327,7 +327,7 @@ func TestAGroupWeighsTheSameWhereItsFollowerIsForbidden(t *testing.T) {
 	for name, owner := range map[sharding.TypeName]sharding.Member{"t": excluded, "f": other} {
 		busy := busyShard
 		busy.Type, busy.Shard = name, 0
-		load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true}
+		load := &protocol.NodeLoad{Entities: new(uint64)}
 		load.Shards = append(load.Shards, busy)
 		g.do(Received{owner, &protocol.Renew{Load: load}})
 	}

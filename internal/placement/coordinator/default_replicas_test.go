@@ -75,10 +75,10 @@ func TestDefaultReplicasFollowTheEndOfADrain(t *testing.T) {
 		"type": func(on bool) Request { return DrainType{Node: "b", Type: "t", On: on} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			k := newKeepersAt(t, protocol.VersionOfSafeDefaults-1, 6, 0, "a", "b")
-			k.readTerms()
+			k := newKeepersAt(t, protocol.VersionOfSafeDefaults-1, 6, 0, "a", "b") // an old log has counted no hosts
 			require.Empty(t, k.ask(drain(true)).Err)
 			require.Empty(t, k.ask(ActivateVersion{Version: protocol.Version}).Err)
+			k.readTerms()
 			k.region.DefaultStandby, k.region.DefaultMinReplicas = true, true
 			k.add("a")
 			k.add("b")

@@ -216,7 +216,7 @@ func (c *largeCluster) register(n *modelNode) {
 }
 
 func (c *largeCluster) renew(n *modelNode) {
-	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, State: &protocol.StateLoad{}}
+	load := &protocol.NodeLoad{Entities: new(uint64), State: &protocol.StateLoad{}}
 	for _, t := range c.m.state.AllTypes() {
 		for _, i := range c.owned(n, t) {
 			size := protocol.ShardStateLoad{Type: t.Name(), Shard: sharding.ShardID(i), Bytes: 1 << 20}

@@ -38,7 +38,7 @@ func (k *loaded) pass(d time.Duration) {
 
 // report has a node of this release report the traffic of some shards, and the bytes of shard 0.
 func (k *loaded) report(node string, bytes uint64, shards ...protocol.ShardLoad) []Command {
-	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, Shards: shards, State: &protocol.StateLoad{}}
+	load := &protocol.NodeLoad{Entities: new(uint64), Shards: shards, State: &protocol.StateLoad{}}
 	if bytes > 0 {
 		load.State.Shards = []protocol.ShardStateLoad{{Type: "t", Bytes: bytes}}
 	}
@@ -166,8 +166,8 @@ func TestLoadOfOtherTypes(t *testing.T) {
 	k.do(Received{who("a"), &protocol.Register{Info: info, Regions: []protocol.RegionInfo{k.region, other}}})
 	k.pass(3 * time.Second)
 	k.do(Received{who("a"), &protocol.Renew{Load: &protocol.NodeLoad{
-		Entities: new(uint64), Averaged: true,
-		Shards: []protocol.ShardLoad{busyShard, {Type: "u", Traffic: protocol.Traffic{Fast: 1, Slow: 2, Work: 3}}},
+		Entities: new(uint64),
+		Shards:   []protocol.ShardLoad{busyShard, {Type: "u", Traffic: protocol.Traffic{Fast: 1, Slow: 2, Work: 3}}},
 		State: &protocol.StateLoad{Shards: []protocol.ShardStateLoad{
 			{Type: "t", Bytes: 900}, {Type: "u", Bytes: 50}, {Type: "u", Shard: 7, Bytes: 1},
 		}},
@@ -179,7 +179,7 @@ func TestLoadOfOtherTypes(t *testing.T) {
 
 func TestPartialReportEmptiesNoShard(t *testing.T) {
 	k := newLoaded(t)
-	partial := &protocol.NodeLoad{Averaged: true, State: &protocol.StateLoad{Partial: true}}
+	partial := &protocol.NodeLoad{State: &protocol.StateLoad{Partial: true}}
 	k.do(Received{who("a"), &protocol.Renew{Load: partial}})
 	assert.Equal(t, []uint32{8000, 0}, k.input().Load.RateSlow)
 	assert.Equal(t, []uint64{900, 0}, k.input().Load.Bytes)

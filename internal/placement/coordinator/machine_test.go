@@ -759,7 +759,7 @@ func BenchmarkInput(b *testing.B) {
 		r.applyUnseen(protocol.KindCompleteHandOff, protocol.Entry{CompleteHandOff: done})
 	}
 	for who := range m.peers {
-		m.loads.Report(m.at, m.wall, who, &protocol.NodeLoad{Entities: new(uint64), Averaged: true}, 0)
+		m.loads.Report(m.at, m.wall, who, &protocol.NodeLoad{Entities: new(uint64)}, 0)
 	}
 	b.ReportAllocs()
 	for b.Loop() {

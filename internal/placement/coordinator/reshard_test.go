@@ -63,7 +63,7 @@ func TestReshardRefusals(t *testing.T) {
 func TestReshardNeedsDiskSpace(t *testing.T) {
 	k := newSplittable(t)
 	state := &protocol.StateLoad{Shards: []protocol.ShardStateLoad{{Type: "t", Bytes: 8 << 30}}}
-	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, State: state, DiskFree: new(uint64)}
+	load := &protocol.NodeLoad{Entities: new(uint64), State: state, DiskFree: new(uint64)}
 	load.Disk = new(uint64)
 	*load.DiskFree = 1 << 30
 	k.do(Received{k.shards()[0].Owner, &protocol.Renew{Load: load}})
@@ -284,7 +284,7 @@ func TestSplitAdvice(t *testing.T) {
 
 	hot := busyShard
 	hot.Traffic.Fast = 900_000
-	load := &protocol.NodeLoad{Entities: new(uint64), Averaged: true, Shards: []protocol.ShardLoad{hot}}
+	load := &protocol.NodeLoad{Entities: new(uint64), Shards: []protocol.ShardLoad{hot}}
 	k.do(Received{owner, &protocol.Renew{Load: load}})
 	assert.Regexp(t, "100% of the traffic.* reshard t --shards 16$", k.m.SplitAdvice("t"))
 
@@ -360,7 +360,7 @@ func TestSplitKeepsTheLoadOfItsNode(t *testing.T) {
 		state := &protocol.StateLoad{
 			Shards: []protocol.ShardStateLoad{{Type: "t", Bytes: parent}, {Type: "t", Shard: 2, Bytes: child}},
 		}
-		k.do(Received{owner, &protocol.Renew{Load: &protocol.NodeLoad{Averaged: true, State: state}}})
+		k.do(Received{owner, &protocol.Renew{Load: &protocol.NodeLoad{State: state}}})
 	}
 	type loadTotal struct{ fast, slow, work, bytes uint64 }
 	total := func() (sum loadTotal) {

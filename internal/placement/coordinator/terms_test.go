@@ -329,25 +329,20 @@ func TestRequireOutranksColocation(t *testing.T) {
 
 func TestPolicyWithRequireGetsNoDefaultStandbys(t *testing.T) {
 	for _, hides := range []bool{false, true} {
-		k := newKeepersAt(t, protocol.VersionOfSafeDefaults-1, 6, 0)
-		k.readTerms().hides = hides
+		// The nodes register their defaults before the log says anything of the policy.
+		k := newKeepers(t, 6, 0)
 		k.region.Strategy = specOf("eu")
-		nodes := []string{"ea", "eb", "us"}
-		for _, n := range nodes {
+		k.region.DefaultStandby, k.region.DefaultMinReplicas = true, true
+		for _, n := range []string{"ea", "eb", "us"} {
 			k.add(n)
 		}
 		k.settle()
-
-		// The nodes register their defaults before the log says anything of the policy.
-		cmds := k.step(Requested{ID: 1, Request: ActivateVersion{Version: protocol.Version}})
-		k.index++
-		late := k.step(Committed{Index: k.index, Term: k.term, Entry: of[Propose](cmds)[0].Entry})
-		k.region.DefaultStandby, k.region.DefaultMinReplicas = true, true
-		for _, n := range nodes {
-			k.add(n)
-		}
+		require.Equal(t, protocol.RequireUnknown, k.m.state.Type("t").PolicyRequire())
 		k.hasReplicas(t, 1, 1)
-		k.answer(k.commit(late))
+
+		k.readTerms().hides = hides
+		k.answer(k.commit(k.step(Ticked{})))
+		require.Equal(t, protocol.RequirePresent, k.m.state.Type("t").PolicyRequire())
 		k.hasReplicas(t, 1, 1)
 		assert.Contains(t, k.m.state.Type("t").PolicyWarning(), "gets no standbys")
 		assert.Equal(t, CodeRefused, k.ask(SetMinReplicas{Type: "t", Min: 2}).Code)

@@ -53,7 +53,7 @@ func TestActivation(t *testing.T) {
 
 	a, out := r.activate(newer, 1, 2)
 	assert.Equal(t, CodeConflict, a.Code)
-	assert.Contains(t, a.Err, "waits for node b, which reads up to version 13")
+	assert.Contains(t, a.Err, "waits for node b, which reads up to version 14")
 	assert.Empty(t, of[Propose](out))
 
 	r.reads("b", newer, 2)
@@ -76,7 +76,7 @@ func TestActivation(t *testing.T) {
 	assert.Positive(t, s.Activated())
 	assert.Zero(t, s.Next([]sharding.Incarnation{inc(1), inc(2)}, metadata.Outlook{}), "nobody reads a later one")
 	a, _ = r.activate(newer, 1, 2)
-	assert.Contains(t, a.Err, "version 14 is active already")
+	assert.Contains(t, a.Err, "version 15 is active already")
 
 	out = r.reads("e", older, 0)
 	assert.Empty(t, of[Propose](out))
@@ -84,7 +84,7 @@ func TestActivation(t *testing.T) {
 	require.Len(t, refused, 1)
 	assert.Equal(t, "wire_version", refused[0].Code)
 	assert.Contains(t, refused[0].Detail,
-		"the cluster's version is 14, and this node reads versions 1 to 13: install a release that reads version 14")
+		"the cluster's version is 15, and this node reads versions 1 to 14: install a release that reads version 15")
 
 	out = r.step(Requested{ID: 8, Request: Pause{On: true}})
 	assert.Equal(t, newer, of[Propose](out)[0].Entry.V)
@@ -154,7 +154,7 @@ func TestActivationIsJudgedAgain(t *testing.T) {
 	assert.Equal(t, newer, r.m.State().Version())
 	acks := sent[*protocol.RegisterAck](out)
 	require.Len(t, acks, 1)
-	assert.Contains(t, acks[0].Refused[0].Detail, "install a release that reads version 14")
+	assert.Contains(t, acks[0].Refused[0].Detail, "install a release that reads version 15")
 	assert.Len(t, r.m.State().Members(), 1)
 }
 

@@ -19,7 +19,7 @@ func players(values ...protocol.ShardValue) protocol.Metric {
 }
 
 func (c *cluster) reportMetrics(from sharding.Member, metrics ...protocol.Metric) {
-	c.Report(c.now, 0, from, &protocol.NodeLoad{Averaged: true, Entities: new(uint64), Metrics: metrics}, 0)
+	c.Report(c.now, 0, from, &protocol.NodeLoad{Entities: new(uint64), Metrics: metrics}, 0)
 }
 
 // input has the nodes a and b.

@@ -58,7 +58,7 @@ func (c *cluster) grant(i uint32, to sharding.Member) {
 }
 
 func (c *cluster) report(from sharding.Member, minInterval time.Duration, shards ...protocol.ShardLoad) {
-	c.Report(c.now, 0, from, &protocol.NodeLoad{Averaged: true, Entities: new(uint64), Shards: shards}, minInterval)
+	c.Report(c.now, 0, from, &protocol.NodeLoad{Entities: new(uint64), Shards: shards}, minInterval)
 }
 
 func TestLoadOutlastsItsOwner(t *testing.T) {

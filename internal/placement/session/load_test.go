@@ -32,7 +32,7 @@ func TestANewLeaderIsToldTheLoad(t *testing.T) {
 	elected := func(term uint64) Event {
 		return order(&protocol.RegisterAck{Term: term, ClusterID: cluster("c"), LeaseTTL: 3000})
 	}
-	load, backup := protocol.NodeLoad{Averaged: true}, &protocol.LoadBackup{}
+	load, backup := protocol.NodeLoad{}, &protocol.LoadBackup{}
 	s.Step(now, LoadMeasured{Load: load})
 	r := renewal(0, elected(1))
 	require.Equal(t, &load, r.Load)

@@ -13,7 +13,7 @@ func TestOffers(t *testing.T) {
 	workers := protocol.RegionInfo{Type: "workers", Workers: &protocol.WorkerSettings{}}
 	s := New(Config{
 		Regions: []protocol.RegionInfo{{Type: "t", Hosts: true}, workers},
-		Offers:  map[sharding.TypeName]TypeOffer{"t": {Offer: Undecided}, "workers": {Offer: OfferedOnceActivated}},
+		Offers:  map[sharding.TypeName]TypeOffer{"t": {Offer: Undecided}, "workers": {Offer: Withheld}},
 	})
 	registered := func(ev Event) []protocol.RegionInfo {
 		for _, c := range s.Step(1, ev) {
@@ -24,30 +24,30 @@ func TestOffers(t *testing.T) {
 		}
 		return nil
 	}
-	leading := func(active uint8) Event {
-		m := &protocol.Leading{Term: 1, Active: active}
-		return DirectiveReceived{From: member("l"), Coordinator: true, Message: m}
-	}
+	leading := DirectiveReceived{From: member("l"), Coordinator: true, Message: &protocol.Leading{Term: 1}}
 	filed := func(o Offer) Event { return StrategyFiled{Type: "t", TypeOffer: TypeOffer{o, true}} }
-	assert.Nil(t, registered(leading(protocol.VersionOfSafeDefaults-1)))
-	assert.Equal(t, []protocol.RegionInfo{{Type: "t"}}, registered(filed(Withheld)))
-	assert.Equal(t, []protocol.RegionInfo{{Type: "t", Hosts: true}}, registered(filed(Offered)))
-	assert.Equal(t,
-		[]protocol.RegionInfo{{Type: "t", Hosts: true, Findings: protocol.FindingPolicy{Enforce: true}}, workers},
-		registered(leading(protocol.VersionOfSafeDefaults)))
+	enforces := protocol.FindingPolicy{Enforce: true}
+	hosted := protocol.RegionInfo{Type: "t", Hosts: true, Findings: enforces}
+	assert.Nil(t, registered(leading))
+	assert.Equal(t, []protocol.RegionInfo{{Type: "t", Findings: enforces}}, registered(filed(Withheld)))
+	assert.Equal(t, []protocol.RegionInfo{hosted}, registered(filed(Offered)))
+	assert.Equal(t, []protocol.RegionInfo{hosted, workers}, registered(StrategyFiled{Type: "workers"}))
 }
 
-func TestAStatedOnFindingIsRegisteredOnceActivated(t *testing.T) {
-	s := New(Config{Regions: []protocol.RegionInfo{{Type: "t", Findings: protocol.FindingPolicy{Stated: true}}}})
-	var stated []bool
-	for _, active := range []uint8{protocol.VersionOfSafeDefaults - 1, protocol.VersionOfSafeDefaults} {
-		leading := &protocol.Leading{Term: 1, Active: active}
-		for _, c := range s.Step(1, DirectiveReceived{From: member("l"), Coordinator: true, Message: leading}) {
-			send, _ := c.(SendLeader)
-			if m, is := send.Message.(*protocol.Register); is {
-				stated = append(stated, m.Regions[0].Findings.Stated)
-			}
+// The first Register says all, although the node has yet to learn the cluster version.
+func TestTheFirstRegistrationIsComplete(t *testing.T) {
+	regions := []protocol.RegionInfo{
+		{Type: "t", DefaultStandby: true, Findings: protocol.FindingPolicy{Stated: true}},
+		{Type: "workers", Workers: &protocol.WorkerSettings{MaxNames: 8, PrepareTimeout: 1000}},
+	}
+	s := New(Config{Regions: regions})
+	var registered [][]protocol.RegionInfo
+	leading := DirectiveReceived{From: member("l"), Coordinator: true, Message: &protocol.Leading{Term: 1}}
+	for _, c := range s.Step(1, leading) {
+		send, _ := c.(SendLeader)
+		if m, is := send.Message.(*protocol.Register); is {
+			registered = append(registered, m.Regions)
 		}
 	}
-	assert.Equal(t, []bool{false, true}, stated)
+	assert.Equal(t, [][]protocol.RegionInfo{regions}, registered)
 }

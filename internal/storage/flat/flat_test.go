@@ -146,12 +146,10 @@ func TestOneFramePerPeerAndConnection(t *testing.T) {
 		send(all...))
 }
 
-// v0.9.0 sends these until its first lease.
-func TestFrameOfOneMessage(t *testing.T) {
-	for _, m := range variants[replication.Message]()[:4] {
-		got, err := DecodeFrame(replication.Encode(m))
-		require.NoError(t, err)
-		require.Equal(t, []*replication.Message{m}, got)
+func TestFrameOfAnotherFormatIsRejected(t *testing.T) {
+	for _, frame := range [][]byte{nil, replication.Encode(&replication.Message{Kind: replication.Ack})} {
+		_, err := DecodeFrame(frame)
+		require.ErrorIs(t, err, protocol.ErrVersion)
 	}
 }
 

@@ -130,7 +130,6 @@ type tableHost struct {
 	sharding.Context
 }
 
-func (*tableHost) Supports(keeper.Feature) bool            { return true }
 func (*tableHost) Generation() uint64                      { return 1 }
 func (*tableHost) Panicked(value any, _ []byte)            { panic(value) }
 func (*tableHost) ID() string                              { return "a" }

@@ -141,7 +141,7 @@ func (l *shardLog) await(ctx context.Context, at replication.Position) error {
 // blocked returns why the shard cannot commit, or nil; the store's lock is held.
 func (l *shardLog) blocked() error {
 	if why := l.store.machine.Blocked(l.place); why != "" {
-		code, _ := reason.ParseReply(why) // it may quote a replica, whose refusal has no code
+		code := reason.ParseReply(why) // it may quote a replica, whose refusal has no code
 		return reason.With(code,
 			fmt.Errorf("%w: %s: see docs/operations/recovery.md#writes-are-blocked", journal.ErrUnavailable, why))
 	}

@@ -54,6 +54,7 @@ func TestMain(m *testing.M) {
 type town struct {
 	t         *testing.T
 	upgrading atomic.Bool         // the newest cluster version is not active
+	refuses   atomic.Bool         // the leader takes no proposal
 	region    protocol.RegionInfo // that each node registers, without what its strategy file adds
 	offers    bool                // further nodes register only what they offer
 
@@ -199,8 +200,8 @@ func (w *town) found() {
 func (r *resident) register(f session.StrategyFiled) {
 	g := r.town.region
 	g.Strategy, g.Findings, g.Rejection = f.Strategy, f.Findings, f.Rejection
-	g.Hosts = f.Offer == session.Offered || f.Offer == session.OfferedOnceActivated && r.Activated()
-	g.Findings.Enforce = g.Findings.Enforce || f.EnforcesByDefault && r.Activated()
+	g.Hosts = f.Offer == session.Offered
+	g.Findings.Enforce = g.Findings.Enforce || f.EnforcesByDefault
 	m := &protocol.Register{Info: protocol.NodeInfo{MaxWire: protocol.Version}, Regions: []protocol.RegionInfo{g}}
 	if g.Persistence != "" {
 		m.Info.Store = r.server
@@ -290,6 +291,9 @@ func (r *resident) AskLeader(ctx context.Context, method string, body []byte) ([
 	leader := r.town.all()[0]
 	if leader != r && (r.town.isAway(leader.self.Node) || r.town.isAway(r.self.Node)) {
 		return nil, &problem.Error{Kind: problem.Unavailable, Detail: "no coordinator can be reached"}
+	}
+	if method == CallPropose && r.town.refuses.Load() {
+		return nil, &problem.Error{Kind: problem.RefusedStrategy, Detail: "the leader refuses it"}
 	}
 	return leader.Serve(ctx, method, body)
 }

@@ -231,15 +231,12 @@ func TestOnlyABuiltInModuleIsLabelledAsOne(t *testing.T) {
 func TestAWithheldTypeFollowsItsFiles(t *testing.T) {
 	t.Parallel()
 	for _, reload := range []bool{false, true} {
-		w, cfg, next := newTown(t), fileOf(t, linkedPolicy(t)), variant(t, 1)
-		w.upgrading.Store(true)
-		w.region.Persistence, w.region.Standby = protocol.PersistEmbedded, 1
+		w, cfg, next := newTown(t), fileOf(t, policy(t, rule(1, 1))), variant(t, 1)
+		w.refuses.Store(true)
 		a := startNew(w, cfg)
-		require.Eventually(t, func() bool { return len(w.offered()) == 1 }, patience, poll)
-		for k, bad := range [][]byte{[]byte("no module"), policy(t, rule(1, 1))} {
-			put(t, cfg.Types[0].Strategy, bad)
-			a.awaitCount(FileRefused, k+1)
-		}
+		require.Eventually(t, func() bool { return a.log.contains("strategy_withheld") }, patience, poll)
+		put(t, cfg.Types[0].Strategy, []byte("no module"))
+		a.awaitCount(FileRefused, 1)
 		assert.Zero(t, a.now().Seq)
 		if reload {
 			a.reloads <- fileOf(t, next)
@@ -250,6 +247,20 @@ func TestAWithheldTypeFollowsItsFiles(t *testing.T) {
 		assert.Empty(t, a.now().Rejected)
 		assert.False(t, a.log.contains("the node ends"))
 	}
+}
+
+// A changed file of a type without a strategy is refused if it would end a start.
+func TestANewTypeWithStandbysTakesNoChangedFileWithARequire(t *testing.T) {
+	t.Parallel()
+	w, cfg, next := newTown(t), fileOf(t, policy(t, rule(1, 1))), variant(t, 1)
+	w.region.Persistence, w.region.Standby = protocol.PersistEmbedded, 1
+	a := startNew(w, cfg)
+	require.Eventually(t, func() bool { return a.log.contains("cannot create type") }, patience, poll)
+	put(t, cfg.Types[0].Strategy, policy(t, rule(1, 1), balance("cost")))
+	a.awaitCount(FileRefused, 1)
+	assert.Empty(t, w.offered())
+	put(t, cfg.Types[0].Strategy, next)
+	a.awaitDigest(digest.Of(next))
 }
 
 func TestUndeclaredMetric(t *testing.T) {
@@ -305,17 +316,6 @@ func TestFirstPolicyIsActiveBeforeTheTypeHasAHost(t *testing.T) {
 	require.Eventually(t, func() bool { return len(w.offered()) == 2 }, patience, poll)
 	assert.Equal(t, []offered{{session.Withheld, 0}, {session.Offered, 1}}, w.offered())
 	assert.Equal(t, digest.Of(wasm), digest.Digest(a.now().Spec.Digest))
-}
-
-func TestFirstSearchWaitsForActivation(t *testing.T) {
-	t.Parallel()
-	w := newTown(t)
-	w.upgrading.Store(true)
-	a := startNew(w, fileOf(t, linkedPolicy(t)))
-	require.Eventually(t, func() bool { return len(w.offered()) == 1 }, patience, poll)
-	assert.Equal(t, session.OfferedOnceActivated, w.offered()[0].offer)
-	assert.Zero(t, a.now().Seq)
-	assert.Contains(t, a.now().Rejected[0].Reason, "drover cluster upgrade --activate")
 }
 
 func TestOnlyANewTypeWithStandbysEndsANode(t *testing.T) {

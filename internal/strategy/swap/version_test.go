@@ -4,11 +4,11 @@ import (
 	"os"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/digest"
-	"github.com/droverhq/drover/internal/base/problem"
 )
 
 // linkedPolicy is a policy that carries a search, and is compiled in no time.
@@ -20,24 +20,27 @@ func linkedPolicy(t *testing.T) []byte {
 	return host.Link(policy, search)
 }
 
-func TestASearchWaitsForActivation(t *testing.T) {
+func TestASearchNeedsNoActivation(t *testing.T) {
 	t.Parallel()
-	wasm := linkedPolicy(t)
-	w := newTown(t)
+	wasm, w := linkedPolicy(t), newTown(t)
 	w.upgrading.Store(true)
-	a := w.add("a", file(small))
-	before := a.now()
-	for _, askerKnows := range []bool{true, false} { // the leader goes by its log
-		w.upgrading.Store(askerKnows)
-		for _, shadow := range []bool{false, true} {
-			_, _, err := a.Swap(t.Context(), Request{Type: "ledger", Module: wasm, Shadow: shadow})
-			require.Equal(t, problem.NotYet, kindOf(err), err)
-			require.Contains(t, hintOf(err), "drover cluster upgrade --activate")
-		}
-	}
-	require.Equal(t, before.Spec, a.now().Spec)
-
-	now, _, err := newTown(t).add("a", file(small)).Swap(t.Context(), Request{Type: "ledger", Module: wasm})
+	now, _, err := w.add("a", file(small)).Swap(t.Context(), Request{Type: "ledger", Module: wasm})
 	require.NoError(t, err)
-	require.Equal(t, digest.Of(wasm), digest.Digest(now.Spec.Digest))
+	assert.Equal(t, digest.Of(wasm), digest.Digest(now.Spec.Digest))
+
+	w = newTown(t)
+	w.upgrading.Store(true)
+	startNew(w, fileOf(t, wasm)).awaitDigest(digest.Of(wasm))
+}
+
+func TestEnforcementByDefaultNeedsNoActivation(t *testing.T) {
+	t.Parallel()
+	cfg, w := fileOf(t, variant(t, 1)), newTown(t)
+	w.upgrading.Store(true)
+	a := w.add("a", cfg)
+	a.Rehearse = neverSettles
+	a.watch()
+	put(t, cfg.Types[0].Strategy, variant(t, 2))
+	a.awaitCount(FileRefused, 1)
+	assert.EqualValues(t, 1, a.now().Seq)
 }

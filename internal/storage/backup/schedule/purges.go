@@ -22,7 +22,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// RPC methods, from cluster version 14.
+// RPC methods.
 const (
 	callPurged      = "schedule.purged/1" // []backup.Purge → nothing; to the leader
 	callStorePurges = "schedule.purges/1" // purgeRequest → whether the node has the location; from the leader
