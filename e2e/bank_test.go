@@ -28,7 +28,7 @@ import (
 var (
 	transfers = flag.Int("e2e.transfers", 8000, "how many transfers TestBank makes")
 	otherGo   = flag.String("e2e.other-go", "", "the Go release of the second build in TestBank, such as go1.27.3")
-	released  = flag.String("e2e.released", "", "the commit from which the upgrade tests start, such as 6acb7d81; "+
+	released  = flag.String("e2e.released", "", "the commit from which the upgrade tests start, such as c259cd09; "+
 		"default: this tree, held at an older cluster version")
 )
 

@@ -186,18 +186,21 @@ func TestReadinessWaitsForShardsAtMinReplicas(t *testing.T) {
 	standby.awaitReady()
 }
 
-// A cluster with one standby is upgraded node by node under load, with each of the changelog's two steps for it. After
-// the activation, a rolling restart to two standbys and min_replicas = 2 fails no request, and the cluster survives a
-// pair of faults.
+// A cluster with one standby and min_replicas = 1 is upgraded node by node under load, with or without a second
+// standby. After the activation, a rolling restart to two standbys and min_replicas = 2 fails no request, and the
+// cluster survives a pair of faults.
 func TestLongUpgradeToMinReplicas(t *testing.T) {
 	older, config := olderReplicator(t)
-	for _, step := range []string{"min_replicas=1", "standby=2"} {
+	for _, step := range []string{"standby=1", "standby=2"} {
 		t.Run(step, func(t *testing.T) { upgradeToMinReplicas(t, older, config, step) })
 	}
 }
 
 func upgradeToMinReplicas(t *testing.T, older, config, step string) {
-	set := []string{"type.counter.standby=1", "type.kv.standby=1", "raft.activate_after=0s"}
+	set := []string{
+		"type.counter.standby=1", "type.kv.standby=1", "type.counter.min_replicas=1", "type.kv.min_replicas=1",
+		"raft.activate_after=0s",
+	}
 	c := keepers(t, set, func(n *node) { n.binary, n.config = older, config })
 	a, b, last := c.nodes[0], c.nodes[1], c.nodes[2]
 	readBack := a.weigh(16 << 20)

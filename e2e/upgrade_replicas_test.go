@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -64,43 +63,6 @@ func TestLongUpgradeWithReplicas(t *testing.T) {
 	readBack(a)
 }
 
-// A cluster with one replica of each shard is upgraded node by node under load, by the steps of the upgrade notes. With
-// the activation it gets the default replicas, and then survives the loss of a disk.
-func TestLongUpgradeToDefaults(t *testing.T) {
-	require.NotEmpty(t, *released, "it needs the files of a release: set -e2e.released")
-	older, _ := olderReplicator(t)
-	tree := checkOut(t, *released)
-	for _, file := range []string{"node.toml", "plugins-examples/project/all/node.toml"} {
-		t.Run(file, func(t *testing.T) {
-			config := keepingConfigFrom(t, filepath.Join(tree, file), "embedded")
-			set := []string{"raft.activate_after=0s", "type.counter.strategy=builtin:leastshard"}
-			c := keepers(t, set, func(n *node) { n.binary, n.config = older, config })
-			a := c.nodes[0]
-			readBack := a.weigh(4 << 20)
-			kept := startKeptLoad(t, c.nodes...)
-			replicas := regexp.MustCompile(`(?m)^(standby = 0|min_replicas = 1).*\n`)
-			edited := filepath.Join(t.TempDir(), "node.toml")
-			require.NoError(t, os.WriteFile(edited, []byte(replicas.ReplaceAllString(readWhole(t, config), "")), 0o600))
-			for _, binary := range []string{drover, older, drover} {
-				for _, n := range c.nodes {
-					kept.progress(100)
-					n.config = edited
-					n.install(binary)
-				}
-			}
-			eventually(t, "it is activated", func() error { return a.command("cluster", "upgrade", "--activate") })
-			a.awaitReplicas()
-			c.nodes[1].kill()
-			require.NoError(t, os.RemoveAll(c.nodes[1].data()))
-			c.nodes[1].start()
-			a.awaitReplicas()
-			kept.progress(100)
-			kept.end()
-			readBack(a)
-		})
-	}
-}
-
 // olderReplicator returns the binary and the configuration of -e2e.released, or else of this tree held back.
 func olderReplicator(t *testing.T) (binary, config string) {
 	if *released == "" {
@@ -112,9 +74,15 @@ func olderReplicator(t *testing.T) (binary, config string) {
 	if *releasedBinary != "" {
 		return *releasedBinary, config
 	}
-	binary = filepath.Join(tree, "older")
-	build := exec.Command("go", "build", "-o", binary, "./cmd/drover")
+	return buildRelease(t, tree), config
+}
+
+// buildRelease builds the drover of a tree that checkOut has returned.
+func buildRelease(t *testing.T, tree string, flags ...string) string {
+	binary := filepath.Join(t.TempDir(), "older")
+	args := slices.Concat([]string{"build", "-o", binary}, flags, []string{"./cmd/drover"})
+	build := exec.Command("go", args...)
 	build.Dir, build.Stdout, build.Stderr = tree, os.Stderr, os.Stderr
 	require.NoError(t, build.Run())
-	return binary, config
+	return binary
 }

@@ -18,7 +18,12 @@ import (
 )
 
 // heldBack has the linker flags of a build that reads no version after the oldest that a cluster runs under.
-var heldBack = fmt.Sprint(noDWARF, " -X github.com/droverhq/drover/internal/protocol.newest=", protocol.OldestPeer)
+var heldBack = heldAt(protocol.OldestPeer)
+
+// heldAt returns the linker flags of a build that reads no later version.
+func heldAt(version int) string {
+	return fmt.Sprint(noDWARF, " -X github.com/droverhq/drover/internal/protocol.newest=", version)
+}
 
 // olderRelease builds this tree with heldBack.
 func olderRelease(t *testing.T) string {

@@ -118,7 +118,7 @@ func TestWholeUpgradeWithAMissingNode(t *testing.T) {
 	late.checkFirstRelease()
 }
 
-// A cluster of a release before v0.9.0 is killed under load, and started whole. Before that, one node is upgraded by
+// A cluster of a release before v0.10.0 is killed under load, and started whole. Before that, one node is upgraded by
 // mistake, and goes back.
 func TestLongUpgradeWhole(t *testing.T) {
 	if *released == "" {
@@ -145,28 +145,31 @@ func TestLongUpgradeWhole(t *testing.T) {
 	readBack(a)
 }
 
-// v0.9.0 accepts this release's connections while its cluster is still below version 13. Each node is upgraded too
-// early, and goes back. After the activation, the same step works.
+// The previous release accepts this release's connections while its own version is not active yet. Each node is
+// upgraded too early, and goes back. After the activation, the same step works.
 func TestLongUpgradeBeforeActivation(t *testing.T) {
 	if *released == "" {
 		t.Skip("no -e2e.released")
 	}
+	const tooOld = protocol.OldestPeer - 1
 	older, config := olderReplicator(t)
-	c := firstRelease(t)
-	for _, n := range c.nodes {
-		n.binary, n.config = older, config
-		n.set = []string{"type.counter.persistence=memory", "type.kv.persistence=memory"} // version 1 stores nothing
-	}
-	startAll(c.nodes...)
+	founder := buildRelease(t, checkOut(t, *released), "-ldflags", heldAt(tooOld))
+	c := keepers(t, []string{"raft.activate_after=0s"}, func(n *node) { n.binary, n.config = founder, config })
 	a := c.nodes[0]
+	serves := func(n *node) {
+		eventually(t, "an entity answers", func() error { _, err := n.addTo("user-1", 1); return err })
+	}
+	for _, n := range c.nodes {
+		n.install(older)
+	}
 	for _, n := range c.nodes {
 		n.installByMistake()
-		n.checkFirstRelease()
-		require.EqualValues(t, 1, n.metric("drover_active_version"))
+		serves(n)
+		require.EqualValues(t, tooOld, n.metric("drover_active_version"))
 	}
 	eventually(t, "it is activated", func() error { return a.command("cluster", "upgrade", "--activate") })
 	a.install(drover)
-	a.checkFirstRelease()
+	serves(a)
 }
 
 // installByMistake upgrades a node that must then exit with the upgrade step, and puts its release back.

@@ -255,14 +255,15 @@ func peerPEM(state *tls.ConnectionState) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: state.PeerCertificates[0].Raw}))
 }
 
-// A cluster that was installed as a release's manual says takes today's manifest, and then becomes a Helm release.
+// A cluster that was installed from a release's manifest for plain HTTP takes today's, and then becomes a Helm release,
+// which keeps the scheme until it is told to serve HTTPS.
 func TestManifestUpgrade(t *testing.T) {
 	if *released == "" {
 		t.Skip("needs -released; run make kubernetes")
 	}
 	var img *image
 	old := *released
-	manifest, err := os.ReadFile(old + "/packaging/kubernetes/drover.yaml")
+	manifest, err := os.ReadFile(old + "/packaging/" + httpManifest)
 	require.NoError(t, err)
 	oldName := regexp.MustCompile(`image: "?(drover:[^"\s]+)`).FindSubmatch(manifest)
 	require.NotNil(t, oldName, "the image of the released manifest")
@@ -281,7 +282,7 @@ func TestManifestUpgrade(t *testing.T) {
 		kubectl create secret generic drover-keys --from-literal=gossip="$(openssl rand -base64 32)" \
 			$(for role in admin client read; do echo --from-literal=$role=$(openssl rand -hex 16); done)
 		kubectl create configmap drover --from-file=` + old + `/packaging/node.toml
-		sed 's/` + string(oldName[1]) + `/drover:released/' ` + old + `/packaging/kubernetes/drover.yaml |
+		sed 's/` + string(oldName[1]) + `/drover:released/' ` + old + `/packaging/` + httpManifest + ` |
 			kubectl apply -f -
 		roll.sh`)
 	k.increment("drover-0", 1)
