@@ -79,7 +79,8 @@ func TestSearchAndEnforcementNeedNoActivation(t *testing.T) {
 			assert.Empty(t, s.Rejected)
 		}
 
-		shadow := httpapi.SwapRequest{Type: "ledger", Module: host.Link(terms, search), Shadow: true}
+		other := append(host.Link(terms, search), 0, 2, 1, 'x') // an empty custom section changes the digest
+		shadow := httpapi.SwapRequest{Type: "ledger", Module: other, Shadow: true}
 		require.NoError(t, second(a.admin.Swap(t.Context(), shadow)))
 		assert.EqualValues(t, protocol.OldestPeer, a.data.Authority().Active)
 	})

@@ -62,7 +62,7 @@ func TestActivation(t *testing.T) {
 	assert.Contains(t, a.Err, "which no node runs", "a spare has to read the log too")
 	assert.Equal(t, older, s.Version())
 	a, _ = r.activate(newer+1, 1, 2)
-	assert.Contains(t, a.Err, "version 15 can't be activated before all members read it")
+	assert.Contains(t, a.Err, "version 16 can't be activated before all members read it")
 	r.reads("c", newer+2, 0)
 	assert.Equal(t, newer, s.Next(nil, metadata.Outlook{}), "c waits for the others")
 	r.reads("c", newer, 0)

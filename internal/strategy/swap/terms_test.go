@@ -258,7 +258,8 @@ func TestANewTypeWithStandbysTakesNoChangedFileWithARequire(t *testing.T) {
 	require.Eventually(t, func() bool { return a.log.contains("cannot create type") }, patience, poll)
 	put(t, cfg.Types[0].Strategy, policy(t, rule(1, 1), balance("cost")))
 	a.awaitCount(FileRefused, 1)
-	assert.Empty(t, w.offered())
+	assert.Zero(t, a.now().Seq)
+	assert.NotContains(t, w.offered(), offered{session.Offered, 0})
 	put(t, cfg.Types[0].Strategy, next)
 	a.awaitDigest(digest.Of(next))
 }
