@@ -255,8 +255,8 @@ func peerPEM(state *tls.ConnectionState) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: state.PeerCertificates[0].Raw}))
 }
 
-// A cluster that was installed from a release's manifest for plain HTTP takes today's, and then becomes a Helm release,
-// which keeps the scheme until it is told to serve HTTPS.
+// A cluster that was installed from a release's manifest for plain HTTP takes today's, and then becomes a Helm
+// release, which keeps the scheme until it is told to serve HTTPS.
 func TestManifestUpgrade(t *testing.T) {
 	if *released == "" {
 		t.Skip("needs -released; run make kubernetes")
