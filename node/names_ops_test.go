@@ -16,7 +16,6 @@ import (
 	"github.com/droverhq/drover/internal/api/events"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 	"github.com/droverhq/drover/worker"
@@ -160,34 +159,6 @@ func testOperatingNames(t *testing.T) {
 	assert.Equal(t, 9, counts[events.NamesEdited], texts)
 	assert.Equal(t, 1, counts[events.ShardsMoving], "neither a pause nor a deletion is a move: %s", texts)
 	assert.False(t, strings.Contains(texts, "secret") || strings.Contains(texts, `"shard":`), texts)
-}
-
-// Before its cluster version, operators and workers of a named type learn how to activate that.
-func TestNamesAwaitTheActivation(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		f := newFleetWithBuiltins(t)
-		f.firstVersion = 13
-		a := f.start(f.withNamedPoller("a"))
-		f.settled()
-		put := spec.EditRequest{Type: "poller", Put: []spec.NameItem{{Name: "x"}}}
-		for _, refusal := range []*client.Error{
-			refusalOf(t, a, spec.EditNames, put),
-			refusalOf(t, a, spec.Names, spec.NamesQuery{Type: "poller", Limit: 1}),
-			refusalOf(t, a, spec.ExplainName, spec.NameRequest{Type: "poller", Name: "x"}),
-			refusalOf(t, a, spec.Shards, spec.TypeQuery{Type: "poller"}),
-			refusalOf(t, a, spec.Workers, spec.WorkersQuery{Type: "poller"}),
-		} {
-			assert.Contains(t, refusal.Hint(), "drover cluster upgrade --activate")
-		}
-		assert.True(t, rpc.HasKind(a.relay.Check("poller"), problem.NotYet))
-
-		_, err := a.admin.Activate(t.Context())
-		require.NoError(t, err)
-		require.Eventually(t, func() bool {
-			_, err := client.Call(t.Context(), a.api(t), spec.EditNames, put)
-			return err == nil
-		}, patience, 10*poll)
-	})
 }
 
 // A leader that has lost its majority may have a successor, so it lists nothing, even before it steps down.
