@@ -1,11 +1,13 @@
 # The results that run-checks.sh keeps. They use its variable $table, the output of checks-table.awk.
 #
-# A row's key is a hash of the files that it covers, as they are in the working tree. A piece that passes leaves a file
-# in bin/checks/passed, whose name is a hash of that key, the command and the releases of Go. So a result holds until
-# one of those changes, whatever is committed meanwhile.
+# A row's key is a hash of the files that it covers or uses, as they are in the working tree. A piece that passes leaves
+# a file in bin/checks/passed, whose name is a hash of that key, the command and the releases of Go. So a result holds
+# until one of those changes, whatever is committed meanwhile.
 
 # The dependencies and the compiler can change any result.
 covered_by_all='go.mod go.sum scripts/release-toolchain.txt'
+# These say what the commands do.
+used_by_all='Makefile scripts/checks-lib.sh'
 go_releases="$(go env GOVERSION) ${RELEASE_GO-}"
 
 # covers ROW prints a list of git pathspecs on each line. An exclusion applies to its own line only.
@@ -22,11 +24,12 @@ snapshot() {
   GIT_INDEX_FILE=$1 git add --all || GIT_INDEX_FILE=$1 git add --all
 }
 
-# row_key ROW INDEX
+# row_key ROW INDEX prints the key. Each list includes the files of all rows, because git 2.39 misapplies exclusions if
+# all other paths have a common directory, and then lists nothing.
 row_key() {
   local paths
-  covers "$1" | while read -ra paths; do
-    GIT_INDEX_FILE=$2 git ls-files --stage -- "${paths[@]}"
+  { covers "$1"; sed -n "s/^uses $1 //p" <<<"$table"; } | while read -ra paths; do
+    GIT_INDEX_FILE=$2 git ls-files --stage -- $used_by_all "${paths[@]}"
   done | git hash-object --stdin
 }
 

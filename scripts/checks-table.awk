@@ -1,6 +1,7 @@
 # Reads checks.txt, whose header explains the format, and refuses a mistake with its line. It prints these lines:
 #
 #   covers ROW PATHSPEC...
+#   uses ROW PATHSPEC...
 #   piece TURN ID TIERS MACHINE BUDGET PIECE PIECES COMMAND
 #
 # TURN counts a row's nightly pieces from 1, and is 0 for the others.
@@ -54,8 +55,8 @@ function paths(    i, text) {
 
 !row { refuse("begin a row above this line") }
 
-$1 == "covers:" {
-  print "covers", row paths()
+$1 == "covers:" || $1 == "uses:" {
+  print substr($1, 1, length($1) - 1), row paths()
   next
 }
 

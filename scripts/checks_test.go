@@ -198,10 +198,11 @@ a
 }
 
 const coveringRows = `
-@code a :!*_test.go
+@code a/long/common/one a/long/common/two :!*_test.go :!*/DESIGN.md
 code
   covers: @code
   covers: a/own_test.go
+  uses: library
   changed alone - echo code >>bin/ran
 page
   covers: README.md
@@ -211,13 +212,15 @@ page
 func TestResultHoldsUntilACoveredFileChanges(t *testing.T) {
 	c := newCheckout(t, coveringRows)
 	for _, step := range []struct{ edit, want string }{
-		{"mkdir a; touch a/a.go README.md", "code page"},
+		{"mkdir -p a/long/common/one; touch a/long/common/one/a.go README.md", "code page"},
 		{commit, ""},
-		{"touch other a/other_test.go", ""},
+		{"touch other a/long/common/one/other_test.go", ""},
+		{"touch library", "code"},
+		{"echo >>scripts/checks-lib.sh", "code page"},
 		{"touch a/own_test.go", "code"},
 		{"echo >README.md", "page"},
 		{"git checkout README.md", ""},
-		{"rm a/a.go", "code"},
+		{"rm a/long/common/one/a.go", "code"},
 		{"sed -i 's/echo page/echo new/' scripts/checks.txt", "new"},
 		{"echo module example >go.mod", "code new"},
 		{"export RELEASE_GO=go1.99.0", "code new"},
@@ -233,7 +236,8 @@ func TestOnlyChangedRowsRun(t *testing.T) {
 	for _, step := range []struct{ edit, want string }{
 		{"true", ""},
 		{"touch README.md; " + commit + "; touch other; " + commit, "page"},
-		{"mkdir a; touch a/a.go", "code"},
+		{"touch library", ""},
+		{"mkdir a; touch a/own_test.go", "code"},
 		{"rm -r bin/checks; export SINCE=HEAD", "code"},
 		{"rm -r bin/checks; git update-ref refs/remotes/origin/main HEAD", "code"},
 	} {

@@ -59,6 +59,9 @@ func readTable(t *testing.T) map[string]*row {
 	}
 	for line := range strings.Lines(string(out)) {
 		words := strings.Fields(line)
+		if words[0] == "uses" {
+			continue
+		}
 		if words[0] == "covers" {
 			r := named(words[1])
 			r.covers = append(r.covers, words[2:])
@@ -198,12 +201,8 @@ func TestCostlyTestsAreListedExactly(t *testing.T) {
 
 // A name that matches nothing would leave the gate with a test less, and no failure.
 func TestGateNamesTestsThatExist(t *testing.T) {
-	var pattern string
-	assignment := regexp.MustCompile(`(?m)^gate_e2e\+?='(.*)'$`)
-	for _, m := range assignment.FindAllStringSubmatch(read(t, "checks-lib.sh"), -1) {
-		pattern += m[1]
-	}
-	names := strings.Split(strings.TrimSuffix(strings.TrimPrefix(pattern, "^Test("), ")$"), "|")
+	_, pattern, _ := strings.Cut(readTable(t)["e2e"].pieces[0].command, "'^Test(")
+	names := strings.Split(strings.TrimSuffix(pattern, ")$'"), "|")
 	tests := testsOf(readTestFiles(t)["e2e"])
 	for _, name := range names {
 		assert.True(t, slices.Contains(tests, "Test"+name), "e2e has no Test%s", name)
