@@ -1,8 +1,8 @@
 # The results that run-checks.sh keeps. They use its variable $table, the output of checks-table.awk.
 #
-# A row's key is a hash of the files that it covers or uses, as they are in the working tree. A piece that passes leaves
-# a file in bin/checks/passed, whose name is a hash of that key, the command and the releases of Go. So a result holds
-# until one of those changes, whatever is committed meanwhile.
+# A row's key is a hash of the files that it covers or uses, as they are in the working tree. A piece that passes
+# leaves a file in bin/checks/passed, whose name is a hash of that key, the command and the releases of Go. So a result
+# holds until one of those changes, whatever is committed meanwhile.
 
 # The dependencies and the compiler can change any result.
 covered_by_all='go.mod go.sum scripts/release-toolchain.txt'

@@ -58,7 +58,8 @@ run() {
   echo "== $id: $command"
   # timeout makes a process group, and passes signals on to it.
   env -u MAKEFLAGS -u MAKELEVEL -u TEST_PACKAGES -u TEST_FLAGS -u RACE_PACKAGES \
-    COVERS="$(covers "$row")" TIERS="$tiers" PIECE="$piece" PIECES="$count" TEST_SEED=$seed RAPID_SEED=$seed \
+    COVERS="$(covers "$row")" TIERS="$tiers" MACHINE="$machine" PIECE="$piece" PIECES="$count" \
+    TEST_SEED=$seed RAPID_SEED=$seed \
     timeout -v -k 30s $((2 * SLOW))h "${priority[@]}" bash -euo pipefail -c ". scripts/checks-lib.sh; $command" \
     </dev/null >"$log" 2>&1 &
   child=$!

@@ -263,8 +263,8 @@ func sourcesOf(files map[string][]testFile, r *row) (sources []string) {
 	return slices.Compact(sources)
 }
 
-// A row that reads a page without covering it would keep its result after an edit that breaks it. Tests join paths from
-// parts, so a name such as "http.md" is covered by any page whose path ends with it.
+// A row that reads a page without covering it would keep its result after an edit that breaks it. Tests join paths
+// from parts, so a name such as "http.md" is covered by any page whose path ends with it.
 func TestRowsCoverTheirPages(t *testing.T) {
 	var manual []string
 	for _, pattern := range []string{"docs/*/*.md", "docs/*.md", "*.md"} {
