@@ -27,6 +27,13 @@ debian() {
 # conda DIRECTORY PROGRAM PACKAGE... installs what Debian lacks.
 conda() { [[ -x /opt/$1/bin/$2 ]] || micromamba create -y -q -p "/opt/$1" -c conda-forge "${@:3}" >/dev/null; }
 
+# download MODULE... fetches what idle pieces need, because a TLS handshake can time out at their priority. The piece
+# that needs a module reports it if it is missing.
+download() {
+  local module
+  for module; do go -C "$module" mod download || true; done
+}
+
 gate_tools() {
   debian gcc libc6-dev lld cargo rustc rust-clippy rustfmt libstd-rust-dev-wasm32 e2fsprogs mount curl python3 \
     python3-venv openssl
@@ -37,10 +44,8 @@ gate_tools() {
     npm install --global --silent --no-audit --no-fund "assemblyscript@$asc" >/dev/null
   make -s node-modules
 
-  # A TLS handshake can time out at idle priority, so everything that those pieces need is fetched here. The piece that
-  # needs a module reports it if it is missing.
   go run -n "$(sed -n 's/^LINT *:= //p' Makefile)" >/dev/null 2>&1 || true
-  for module in . host/bench bench packaging/schema scripts/apidiff; do go -C "$module" mod download || true; done
+  download . scripts/apidiff
   go version
 }
 
@@ -50,6 +55,7 @@ other_tools() {
     qemu-user-static spin age haproxy
   conda seaweedfs weed seaweedfs
   conda kubernetes helm kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4 etcd
+  download host/bench bench packaging/schema
   GOTOOLCHAIN=$(make -s release-go) go version
 }
 
