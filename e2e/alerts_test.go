@@ -150,7 +150,9 @@ var alertCases = []alertCase{
 		allows: []string{"RequestsFailing", "StrategyFailing"},
 		cause: func(m *monitored) {
 			m.run("a")
-			m.traffic(m.node("a"), "kv", `{"put":1}`)
+			// The module's answer is valid only for one shard. With more, the fallback would allocate them.
+			a := m.node("a")
+			m.repeat(func(int) { a.do(http.MethodPost, "/entities/kv/0?timeout=3s", []byte(`{"put":1}`), nil) })
 		},
 	},
 	{
