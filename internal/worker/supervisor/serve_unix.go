@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -28,7 +29,16 @@ const (
 
 func startDetached(command []string, files []*os.File) (*os.Process, error) {
 	// In a session of its own, it gets neither Ctrl-C nor Ctrl-Z.
-	return os.StartProcess(command[0], command, &os.ProcAttr{Files: files, Sys: &syscall.SysProcAttr{Setsid: true}})
+	return os.StartProcess(command[0], command, &os.ProcAttr{
+		Env: slices.DeleteFunc(os.Environ(), isToken), Files: files, Sys: &syscall.SysProcAttr{Setsid: true},
+	})
+}
+
+// isToken reports whether an entry of the environment gives the worker's token. No program needs that, and with it one
+// could join the type and read the data of any name.
+func isToken(entry string) bool {
+	name, _, _ := strings.Cut(entry, "=")
+	return name == "DROVER_TOKEN" || name == "DROVER_TOKEN_FILE"
 }
 
 func resume(p *os.Process) { _ = p.Signal(syscall.SIGCONT) }

@@ -122,6 +122,18 @@ func (n *node) untilFile(file, want string) {
 	n.until(func(workerapi.Call) bool { return n.read(file) == want })
 }
 
+// Programs print their environment in crash reports, and pass it to their children.
+func TestProgramsDoNotInheritTheToken(t *testing.T) {
+	t.Setenv("DROVER_TOKEN", "secret")
+	t.Setenv("DROVER_TOKEN_FILE", "secret.token")
+	t.Setenv("DROVER_TOKENS", "kept")
+	const show = `echo "${DROVER_TOKEN-none} ${DROVER_TOKEN_FILE-none} $DROVER_TOKENS" >>"$DIR/log"`
+	n := start(t, Config{Prepare: show}, show+"; exec sleep 600")
+	n.list(true, 12, oddData)
+	n.until(func(workerapi.Call) bool { return strings.Count(n.read("log"), "\n") == 2 })
+	assert.Equal(t, "none none kept\nnone none kept\n", n.read("log"), "the preparation, and the program")
+}
+
 func TestAProgramStartsAfterItsPreparationAndItsGrant(t *testing.T) {
 	const show = `printf '%s\n' "$DROVER_NAME|$DROVER_DATA|$DROVER_SHARDS|${DROVER_EPOCH-none}" >>"$DIR/log"`
 	const line = oddName + "|" + oddData + "|100000|"
