@@ -24,6 +24,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, 
 from typing import Any, TypeVar
 
 from ._client import check_type, create_pool
+from ._executors import track_calls
 from ._holder import Command, Exit, Holder, Promote, Send, Start, Stop, Wait, decode_reply, parse_reply
 from ._http import CONNECT_TIMEOUT, Broken, Token, _limit, cluster_header
 from ._routing import NO_RESPONSE, Result, error_of, problem
@@ -491,19 +492,21 @@ class Worker:
                 await action()
 
     async def _invoke(self, name: str, function: Callable[..., object], *arguments: object) -> object:
-        """Returns a callback's result. If it is cancelled, it still waits for the thread, until the worker exits."""
+        """Returns a callback's result. Even if it is cancelled, it waits for the callback's calls in executors."""
+        with track_calls() as calls:
+            try:
+                return await self._run_callback(name, function, *arguments)
+            finally:
+                for ended in list(calls):
+                    await self._await_thread(ended)
+
+    async def _run_callback(self, name: str, function: Callable[..., object], *arguments: object) -> object:
         if inspect.iscoroutinefunction(function):
             return await function(*arguments)
         if self._holder.lease:  # to start thousands of threads can take as long as a lease
             self._step(self._holder.on_heartbeat)
-        ended, cancelled = _in_thread(f"drover-{name}", functools.partial(function, *arguments)), False
-        while not ended.done():
-            try:
-                await asyncio.wait([ended])
-            except asyncio.CancelledError:
-                cancelled = True
-                if self._holder.exited:
-                    raise
+        ended = _in_thread(f"drover-{name}", functools.partial(function, *arguments))
+        cancelled = await self._await_thread(ended)
         result = _unwrap(ended.result())
         if not inspect.isawaitable(result):
             return result
@@ -511,6 +514,18 @@ class Worker:
             result = asyncio.ensure_future(result)
             result.cancel()
         return await result
+
+    async def _await_thread(self, ended: asyncio.Future[Any]) -> bool:
+        """Reports whether the task was cancelled meanwhile. That ends the wait only if the worker has exited."""
+        cancelled = False
+        while not ended.done():
+            try:
+                await asyncio.wait([ended])
+            except asyncio.CancelledError:
+                cancelled = True
+                if self._holder.exited:
+                    raise
+        return cancelled
 
     def _start_handler(self, run: Run) -> None:
         async def handle() -> str:
