@@ -147,9 +147,28 @@ func SpreadsZones(t testing.TB, s *Strategy, c *Cluster, n, spread int) bool {
 	return report(t, s.SpreadsZones(t.Context(), c, n, spread))
 }
 
-// Simulate plays the strategy on a copy of the cluster while nodes come and go;
-// see lab.Simulate. What it cannot play ends the test.
+// Simulate plays the strategy on a copy of the cluster while nodes come and go; see lab.Simulate. It asserts that no
+// call of the strategy fails, because the fallback would then place the shards. What it cannot play ends the test.
 func Simulate(t testing.TB, s *Strategy, c *Cluster, o lab.Options) *lab.Run {
+	t.Helper()
+	run := simulate(t, s, c, o)
+	if failed := run.Failed(); failed != nil {
+		t.Errorf("a call of %s has failed: %v\nIf that is expected, use harness.SimulateFailure.", s.Name(), failed)
+	}
+	return run
+}
+
+// SimulateFailure is like Simulate, but asserts that a call of the strategy fails. Run.Failed returns the first.
+func SimulateFailure(t testing.TB, s *Strategy, c *Cluster, o lab.Options) *lab.Run {
+	t.Helper()
+	run := simulate(t, s, c, o)
+	if run.Failed() == nil {
+		t.Errorf("a call of %s was expected to fail, but none has", s.Name())
+	}
+	return run
+}
+
+func simulate(t testing.TB, s *Strategy, c *Cluster, o lab.Options) *lab.Run {
 	t.Helper()
 	run, err := lab.Simulate(t.Context(), s, c, o)
 	if err != nil {

@@ -2,6 +2,7 @@ package harness_test
 
 import (
 	"encoding/json"
+	"os"
 	"slices"
 	"testing"
 
@@ -278,13 +279,39 @@ func TestSimulateFailures(t *testing.T) {
 			return pluginapi.Plan{}, &pluginapi.Failure{Message: "no"}
 		},
 	})
-	run := harness.Simulate(t, fails, harness.NewCluster(3, 6).Pin("c", 0), lab.Options{})
+	run := harness.SimulateFailure(t, fails, harness.NewCluster(3, 6).Pin("c", 0), lab.Options{})
 	assert.Equal(t, []int{1, 2, 3}, counts(run.Rounds[0]), "shard 0 where it is pinned, the others at shard mod 3")
 	require.Len(t, run.Rounds[0].Failures, 2)
 	assert.Equal(t, "allocate: strategy trapped: panic: no", run.Rounds[0].Failures[0])
 	assert.Equal(t, "rebalance: strategy failed: no", run.Rounds[0].Failures[1])
 	assert.Nil(t, run.Rounds[0].Fuel)
 	assert.Zero(t, run.Moves)
+}
+
+// The fallback places the shards of a failed allocation, so a test of the result alone would pass.
+func TestSimulateFailsTheTestIfACallFails(t *testing.T) {
+	whole, err := os.ReadFile("../testdata/attack/well-behaved.wasm")
+	require.NoError(t, err)
+	cut := harness.Module(t, "cut", whole[:len(whole)/2])
+	refuses := harness.Native(t, "refuses", funcs{rebalance: func(*pluginapi.Snapshot) (pluginapi.Plan, error) {
+		return pluginapi.Plan{}, &pluginapi.Failure{Message: "no"}
+	}})
+	for s, want := range map[*harness.Strategy]string{cut: "allocate", refuses: "rebalance"} {
+		c := harness.NewCluster(3, 12)
+		if s == refuses {
+			c.Even()
+		}
+		text, failed := record(t, func(t testing.TB) { harness.Simulate(t, s, c, lab.Options{}) })
+		assert.True(t, failed, s.Name())
+		assert.Contains(t, text, want)
+		harness.SimulateFailure(t, s, c, lab.Options{})
+	}
+
+	sound := native(t, "leastshard")
+	_, failed := record(t, func(t testing.TB) {
+		harness.SimulateFailure(t, sound, harness.NewCluster(3, 12), lab.Options{})
+	})
+	assert.True(t, failed, "an expected failure that does not occur")
 }
 
 // What it reports is data, the same each time, and is drawn from its JSON.
