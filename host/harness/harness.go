@@ -148,7 +148,7 @@ func SpreadsZones(t testing.TB, s *Strategy, c *Cluster, n, spread int) bool {
 }
 
 // Simulate plays the strategy on a copy of the cluster while nodes come and go; see lab.Simulate. It asserts that no
-// call of the strategy fails, because the fallback would then place the shards. What it cannot play ends the test.
+// allocation or rebalance fails, because the fallback would hide that. What it cannot play ends the test.
 func Simulate(t testing.TB, s *Strategy, c *Cluster, o lab.Options) *lab.Run {
 	t.Helper()
 	run := simulate(t, s, c, o)
@@ -158,7 +158,7 @@ func Simulate(t testing.TB, s *Strategy, c *Cluster, o lab.Options) *lab.Run {
 	return run
 }
 
-// SimulateFailure is like Simulate, but asserts that a call of the strategy fails. Run.Failed returns the first.
+// SimulateFailure is like Simulate, but asserts that such a call fails. Run.Failed returns the first.
 func SimulateFailure(t testing.TB, s *Strategy, c *Cluster, o lab.Options) *lab.Run {
 	t.Helper()
 	run := simulate(t, s, c, o)

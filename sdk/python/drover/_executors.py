@@ -1,8 +1,8 @@
-"""Tracks the calls that a callback makes in executors, as with asyncio.to_thread.
+"""Tracks the calls that a handler makes in executors, as with asyncio.to_thread.
 
 To cancel a task does not stop such a call once it has begun, and asyncio keeps no trace of it. It would go on beside
 the shard's next owner. So the loop's run_in_executor is wrapped, and a context variable says whose call it is. That
-variable also reaches the tasks that the callback creates. The program's other calls pass through unchanged.
+variable also reaches the tasks that the handler creates. The program's other calls pass through unchanged.
 """
 
 import asyncio
@@ -54,7 +54,7 @@ class _Runner:
 
         ended: asyncio.Future[None] = self._loop.create_future()
         calls.add(ended)
-        ended.add_done_callback(calls.remove)
+        ended.add_done_callback(calls.discard)
         call.add_done_callback(lambda _: post(self._loop, ended.set_result, None))
         return result
 

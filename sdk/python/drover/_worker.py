@@ -24,7 +24,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, 
 from typing import Any, TypeVar
 
 from ._client import check_type, create_pool
-from ._executors import track_calls
+from ._executors import Calls, track_calls
 from ._holder import Command, Exit, Holder, Promote, Send, Start, Stop, Wait, decode_reply, parse_reply
 from ._http import CONNECT_TIMEOUT, Broken, Token, _limit, cluster_header
 from ._routing import NO_RESPONSE, Result, error_of, problem
@@ -492,15 +492,7 @@ class Worker:
                 await action()
 
     async def _invoke(self, name: str, function: Callable[..., object], *arguments: object) -> object:
-        """Returns a callback's result. Even if it is cancelled, it waits for the callback's calls in executors."""
-        with track_calls() as calls:
-            try:
-                return await self._run_callback(name, function, *arguments)
-            finally:
-                for ended in list(calls):
-                    await self._await_thread(ended)
-
-    async def _run_callback(self, name: str, function: Callable[..., object], *arguments: object) -> object:
+        """Returns a callback's result. If it is cancelled, it still waits for the thread, until the worker exits."""
         if inspect.iscoroutinefunction(function):
             return await function(*arguments)
         if self._holder.lease:  # to start thousands of threads can take as long as a lease
@@ -541,9 +533,32 @@ class Worker:
                 return _describe(error)
             return ""
 
-        run.task = self._spawn(handle())
+        async def handle_with_calls() -> str:
+            with track_calls() as calls:
+                try:
+                    return await handle()
+                finally:
+                    if calls:
+                        await self._await_calls(run, calls)
+
+        run.task = self._spawn(handle_with_calls())
         # A task that is cancelled early never runs. After a stop, the holder ignores the failure.
         run.task.add_done_callback(lambda task: self._finish(run, "cancelled" if task.cancelled() else task.result()))
+
+    async def _await_calls(self, run: Run, calls: Calls) -> None:
+        """Tells the calls that have outlived their handler to stop, and waits for them."""
+        if not run.told:
+            log.warning(
+                "%s: the handler of shard %s has ended, and the shard waits for its calls in other threads",
+                self._label,
+                run.for_callbacks.name,
+            )
+        run.told = True
+        with self._lock:
+            run.for_requests._stop()
+            run.for_callbacks._stop()
+        while calls:
+            await self._await_thread(calls.pop())
 
     async def _apply_change(self, on_change: Callable[[list[Shard]], object]) -> None:
         """A call that has failed may have had any effect, so no shard ends until a call without it has succeeded."""

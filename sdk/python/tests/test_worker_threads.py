@@ -93,6 +93,37 @@ class ThreadsTest(unittest.TestCase):
                 self.pool.submit(int).result()
                 self.assertFalse(late.is_set())
 
+    def test_a_handler_that_fails_stops_its_calls(self) -> None:
+        async def fail() -> None:
+            await asyncio.to_thread(self.began.wait)
+            raise ValueError("failed")
+
+        async def handle(shard: Shard) -> None:
+            await asyncio.gather(asyncio.to_thread(lambda: (self.began.set(), shard.wait())), fail())
+
+        with self.assertLogs("drover"), WorkerKit(handle, shards=1) as kit:
+            kit.timeout = 10
+            reason, error = kit.grant(0).wait()
+        self.assertEqual((reason, type(error)), ("failed", ValueError))
+
+    def test_a_call_that_begins_during_the_wait_counts(self) -> None:
+        first_began, saving = threading.Event(), threading.Event()
+
+        async def save_late() -> None:
+            try:
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.sleep(0.02)
+                await asyncio.to_thread(lambda: (saving.set(), self.block()))
+
+        async def handle(shard: Shard) -> None:
+            await asyncio.gather(asyncio.to_thread(lambda: (first_began.set(), saving.wait(60))), save_late())
+
+        with WorkerKit(handle, shards=1) as kit:
+            run = kit.grant(0)
+            self.assertTrue(first_began.wait(60))
+            self.assert_handoff_awaits_the_gate(kit, run)
+
     def test_a_lookup_of_a_host_delays_no_handoff(self) -> None:
         async def handle(shard: Shard) -> None:
             await asyncio.get_running_loop().getaddrinfo("node.invalid", 80)
