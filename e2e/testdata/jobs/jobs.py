@@ -1,6 +1,7 @@
 """A service whose effects take 1 to 20 s, and print a line whenever they start. The argument is its state version."""
 
 import asyncio
+import os
 import sys
 from dataclasses import dataclass
 from typing import Any
@@ -30,7 +31,7 @@ def start(state: Jobs, turn: Turn, number: int) -> None:
 
 @service.effect
 async def work(effect: Effect, number: int) -> int:
-    print("effect", number, flush=True)
+    os.write(1, f"effect {number}\n".encode())  # print may write in parts, between which another thread logs
     await asyncio.sleep(1 + number % 20)
     return 1
 
