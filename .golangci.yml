@@ -3,6 +3,7 @@ version: "2"
 
 run:
   tests: true
+  allow-parallel-runners: true # or a run in another worktree would fail this one
 
 linters:
   default: none
