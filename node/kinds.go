@@ -35,8 +35,7 @@ func (n *Node) storedKind(t config.Type) string {
 	return t.Entity
 }
 
-// checkKind looks for a type whose state was written by another entity kind. Between two compiled-in kinds that is only
-// a warning, since the program may have renamed its kind. A change from or to a service is refused.
+// checkKind refuses a type whose state was written by another entity kind.
 func (n *Node) checkKind(ctx context.Context, name sharding.TypeName, store journal.Store, s *startup) error {
 	records, inDatabase := store.(journal.KindRecords)
 	accept := fmt.Sprintf("run DELETE FROM drover_kinds WHERE type = '%s'", name)
@@ -57,10 +56,10 @@ func (n *Node) checkKind(ctx context.Context, name sharding.TypeName, store jour
 			name, other), fmt.Sprintf("set entity = %q again, and give the service a type with another name", other)+
 			ifDropped)
 	case other != "":
-		n.log.Warn("the entity of a type has changed while it has state: the new kind may misread or overwrite it",
-			"type", name, "entity", t.Entity, "previous", other,
-			"hint", fmt.Sprintf("set entity = %q again, and give the new kind a type with another name; "+
-				"if the kind was only renamed, %s", other, accept))
+		return noStore(fmt.Errorf("type %s has the state of the compiled-in kind %q, which the kind %q may misread or "+
+			"overwrite", name, other, t.Entity),
+			fmt.Sprintf("set entity = %q again, and give the new kind a type with another name; "+
+				"if the kind was only renamed, %s", other, accept)+ifDropped)
 	}
 	return nil
 }

@@ -13,28 +13,33 @@ import (
 )
 
 // Another entity for a type with state gets a warning at each start, until the record is deleted.
-func TestWarningOfChangedEntity(t *testing.T) { bubble.Test(t, testWarningOfChangedEntity) }
+func TestAChangedEntityIsRefused(t *testing.T) { bubble.Test(t, testAChangedEntityIsRefused) }
 
-func testWarningOfChangedEntity(t *testing.T) {
+func testAChangedEntityIsRefused(t *testing.T) {
 	f := newFleet(t)
 	f.hasty()
 	c := f.keeping("a")
-	warns := func(entity string, write bool) bool {
+	starts := func(entity string, write bool) bool {
 		c.Types[0].Entity = entity
-		m := f.start(c)
-		if f.settled(); write {
+		m, err := f.tryStart(c)
+		if err != nil {
+			assert.ErrorContains(t, err, `"counter"`)
+			return false
+		}
+		f.settled()
+		if write {
 			m.adds(t)
 		}
 		require.NoError(t, f.stop(m))
-		return m.log.contains("the entity of a type has changed")
+		return true
 	}
-	assert.False(t, warns("kv", false))
-	assert.False(t, warns("counter", true), "there was no state")
-	assert.True(t, warns("kv", false))
-	assert.True(t, warns("kv", false))
-	assert.False(t, warns("counter", false))
+	assert.True(t, starts("kv", false))
+	assert.True(t, starts("counter", true), "there was no state")
+	assert.False(t, starts("kv", false))
+	assert.False(t, starts("kv", false))
+	assert.True(t, starts("counter", false))
 	require.NoError(t, os.RemoveAll(filepath.Join(c.DataDir, "kinds")))
-	assert.False(t, warns("kv", false), "there is no record, as in the directory of an earlier release")
+	assert.True(t, starts("kv", false), "there is no record, as after a renaming")
 }
 
 func TestForeignKeeperIsRefused(t *testing.T) {

@@ -172,7 +172,7 @@ type strategyParts struct {
 	strategies *swap.Service
 	reloads    chan *Config           // has the newest that was given to Reload, until it is taken
 	tags       chan map[string]string // likewise
-	reloaded   atomic.Pointer[Config] // the file as it was read last; nil before the first Reload
+	reloaded   atomic.Pointer[Config] // see reloadedConfig; nil before the first Reload
 }
 
 // New makes a node; Run starts it. cfg has been validated by LoadConfig, or is built on DefaultConfig and validated

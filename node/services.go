@@ -105,10 +105,12 @@ func (n *Node) openAdmin(_ context.Context, s *startup) error {
 		Self:         n.self,
 		File:         n.cfg,
 		Kinds:        n.kinds,
-		Regions:      s.regions(),
-		FileLeaseTTL: n.fileLeaseTTL,
+		Regions:      n.reloadedRegions,
+		Previous:     s.previous,
+		Accepted:     s.swap.Registered,
+		ServiceFiles: n.deployer,
 		Now:          n.clock.Now,
-		Reloaded:     n.reloaded.Load,
+		Reloaded:     n.reloadedConfig,
 		ClusterID:    n.dir.Cluster,
 		Refusal: func() error {
 			if refused := n.waits.Load(); refused != nil {

@@ -237,8 +237,8 @@ func testReload(t *testing.T) {
 	assert.EqualValues(t, want, record.Spec.Config)
 	a.awaitLog(t, "need a restart")
 	assert.True(t, a.log.contains(`keys="http.max_body, type.ledger.shards"`), a.log.tail())
-	assert.True(t, a.log.contains(`keys="type.ledger.strategy, type.ledger.fuel, type.ledger.config"`), a.log.tail())
-	assert.True(t, a.log.contains(`keys=type.ledger.require hint="drover cluster set `), a.log.tail())
+	const applied = `keys="type.ledger.strategy, type.ledger.fuel, type.ledger.require, type.ledger.config"`
+	assert.True(t, a.log.contains(applied), a.log.tail())
 	assert.False(t, a.log.contains("a-secret-of-someone"))
 	denied := httptest.NewRecorder()
 	a.http.ServeHTTP(denied, httptest.NewRequest("GET", "/cluster", nil))
@@ -263,7 +263,7 @@ func testReload(t *testing.T) {
 	assert.Equal(t, record.Seq+1, record2.Seq)
 }
 
-// At the start a file proposes its strategy only if the cluster has none for the type yet. Else the drift is shown.
+// A file that is as it was before the start proposes nothing. Its drift is shown.
 func TestRestartWithTheOldFileShowsDrift(t *testing.T) {
 	bubble.Test(t, testRestartWithTheOldFileShowsDrift)
 }
@@ -273,7 +273,9 @@ func testRestartWithTheOldFileShowsDrift(t *testing.T) {
 	one, two := variant(t, 1), variant(t, 2)
 	d, path := f.filed("b", one)
 	b := f.start(d)
+	b.awaitDigest(t, sumText(one))
 	c, _ := f.filed("a", one)
+	c.Types[0].Config = map[string]any{"zones": int64(2)}
 	a := f.start(c)
 	f.settled()
 	put(t, path, two)
@@ -281,7 +283,7 @@ func testRestartWithTheOldFileShowsDrift(t *testing.T) {
 	require.NoError(t, f.stop(a))
 	require.Eventually(t, func() bool { return len(b.view(t).Drift) == 0 }, patience, poll)
 
-	c = again(a, func(c *Config) { c.Types[0].Config = map[string]any{"zones": int64(2)} })
+	c = again(a, noEdit)
 	c.Gossip.Join = nil
 	a = f.start(c)
 	f.settled()

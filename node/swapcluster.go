@@ -39,7 +39,7 @@ func (c *swapCluster) Stopping() bool { return c.life.Stopping() }
 
 func (c *swapCluster) Registered() bool {
 	ok, _ := c.data.Registered()
-	return ok
+	return ok && c.life.failed.Err() == nil // a node whose types were refused is about to exit
 }
 
 func (c *swapCluster) Activated() bool { return c.data.Activated() }

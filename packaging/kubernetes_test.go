@@ -108,7 +108,7 @@ func (k *kubelet) checkPod(name string, img *image) {
 
 const shopValues = `
 types:
-  - {name: counter, entity: counter, persistence: embedded, standby: 2, min_replicas: 2}
+  - {name: counter, entity: counter, require: team, persistence: embedded, standby: 2, min_replicas: 2}
   - {name: cart, entity: http, url: "http://127.0.0.1:9000/", persistence: embedded, standby: 2, min_replicas: 2}
 sidecars:
   - {name: cart, image: "cart:v1"}
@@ -170,7 +170,9 @@ func TestHelm(t *testing.T) {
 	require.ErrorContains(t, err, "shop-check")
 	oldConfig := "kubectl get -n prod -o jsonpath={.data} configmap " + first.pod.configMap()
 	mounted := k.must(oldConfig)
-	k.must(upgrade + "--set image.tag=next,config.log.format=json")
+	edited := strings.Replace(shopValues, "require: team,", `require: team=shop, strategy: "builtin:leastshard",`, 1)
+	require.NoError(t, os.WriteFile(filepath.Join(k.dir, "values.yaml"), []byte(edited), 0o600))
+	k.must(upgrade + "-f values.yaml --set image.tag=next,config.log.format=json")
 	assert.Equal(t, mounted, k.must(oldConfig))
 	assert.Equal(t, before, k.pods())
 	k.must("roll.sh shop -n prod")
@@ -179,6 +181,18 @@ func TestHelm(t *testing.T) {
 		k.checkPod(name, img)
 	}
 	k.increment("shop-1", 2)
+	for line, want := range map[string]string{
+		"cluster set":   `type\.counter\.require +team=shop`,
+		"strategy list": `counter .*leastshard`,
+	} {
+		eventually(t, "the cluster has the new values", func() error {
+			out, err := k.drover("shop-1", line)
+			if err == nil && !regexp.MustCompile(want).MatchString(out) {
+				return errors.New(out)
+			}
+			return err
+		})
+	}
 
 	// A scale-up needs a certificate, and changes neither the other pods nor their certificates.
 	before = k.pods()

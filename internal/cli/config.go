@@ -91,8 +91,9 @@ func newConfigCheckCommand() *cobra.Command {
 		Long: `Validate a configuration without starting a node. The command reports every unknown key, wrong type,
 out-of-range value and unsupported feature, with its position in the file. It also checks the files
 of certificates, tokens, keys and services, and checks each strategy as "drover strategy check"
-does. It does not call a service's URL. A data_dir that was copied from another cluster is an error.
-The exit code is 2 if there are errors.
+does. It does not call a service's URL. A data_dir that was copied from another cluster is an error,
+and so is an edit that the node of this data_dir would refuse at its next start, such as that of
+a type's shards. The exit code is 2 if there are errors.
 
 The following are only warnings:
   - anything that would prevent the node from starting on this machine, such as a port in use or

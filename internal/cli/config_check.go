@@ -62,7 +62,13 @@ func checkNamed(ctx context.Context, c *config.Config) (warnings []string, err e
 	if copied, ok := checkCopy(ctx, c); ok {
 		refused.list, hint = append(refused.list, refusal{"cluster", copied.Error()}), copied.Hint()
 	}
-	warnings = append(checkPersistence(c), checkPlace(ctx, c)...)
+	warnings, fixed := checkFixedKeys(c)
+	if len(fixed) > 0 {
+		refused.list = append(refused.list, fixed...)
+		hint = "the node of this data_dir would not start again; if it runs with --set or DROVER_ variables, give " +
+			"this command the same"
+	}
+	warnings = slices.Concat(warnings, checkPersistence(c), checkPlace(ctx, c))
 	warnings = append(warnings, pki.Warnings(certificates, time.Now())...)
 	warnings = append(warnings, checkExposure(c)...)
 	httpsWarnings, err := checkHTTPS(c.HTTP)

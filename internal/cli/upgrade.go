@@ -99,10 +99,11 @@ files differ from them.
   drover cluster set type.order.colocate_with customer
   drover cluster set type.order.indexes.status '{ by = ["status", "-placedAt"], show = ["total"] }'
   drover cluster set type.order.feeds.sql toSql
+  drover cluster set type.poller.worker.max_shards 500
 
-The initial values come from the node that bootstrapped the cluster. After that, only this command
-changes them; editing a configuration file does not. The exception is min_replicas, which a file
-can raise but never lower.
+The initial values come from the first node that has them. After that, this command changes them,
+and so does a node that starts or reloads with another value than its previous file had. A file
+that merely differs from the cluster changes nothing, except that it can raise min_replicas.
 
 A change of require, prefer or colocate_with prints what has to move. An empty value removes a rule,
 an index or a feed.`,

@@ -275,8 +275,8 @@ var tables = []table{
 				min:   int64(300 * time.Millisecond),
 				max:   int64(5 * time.Minute),
 				doc: "How long a node serves its shards without contact with the leader. Leases are renewed after " +
-					"a third of it. Read once, from the cluster's first coordinator; change it with 'drover cluster " +
-					"set'. Must exceed raft.heartbeat_timeout. Range: 300ms to 5m.",
+					"a third of it. " + clusterWide +
+					" Must exceed raft.heartbeat_timeout. Range: 300ms to 5m.",
 			},
 			{
 				name:  "buffer_messages",
@@ -504,21 +504,20 @@ var tables = []table{
 				example:  "2",
 				standard: "`2` if there is a standby, else `1`",
 				doc: "Disks that must have a write before it is acknowledged, up to standby + 1. With 2 and only " +
-					"two hosts, writes wait while either is down. This file can only raise it; lower it with " +
-					"drover cluster set. Range: 0 to 3; 0 means the default.",
+					"two hosts, writes wait while either is down. " + clusterWide +
+					" Range: 0 to 3; 0 means the default.",
 			},
 			{name: "role", field: func(c *Config, i int) any { return &c.Types[i].Role },
 				doc: "Role required to host the type. Empty allows any node."},
 			{name: "require", field: func(c *Config, i int) any { return &c.Types[i].Require },
 				doc: "Selector over tags, zone and name that every owner and standby must match, such as region=eu. " +
-					"The first file that sets it counts; change it with drover cluster set."},
+					clusterWide},
 			{name: "prefer", field: func(c *Config, i int) any { return &c.Types[i].Prefer },
 				doc: "Selectors for the owner, best first: it matches the first one that a healthy host matches. " +
-					"The first file that sets it counts; change it with drover cluster set."},
+					clusterWide},
 			{name: "colocate_with", field: func(c *Config, i int) any { return &c.Types[i].ColocateWith },
 				doc: "Another type of this file, whose shards this type's shards follow, so that entities with the " +
-					"same shard key share a node. The first file that sets it counts; change it with drover " +
-					"cluster set."},
+					"same shard key share a node. " + clusterWide},
 			{
 				name:  "history",
 				field: func(c *Config, i int) any { return &c.Types[i].History },
@@ -570,12 +569,11 @@ var tables = []table{
 			},
 			{name: "indexes", field: func(c *Config, i int) any { return &c.Types[i].Indexes },
 				example: "[type.indexes]\n# " + `status = { by = ["status", "-placedAt"], show = ["total"] }`,
-				doc: "Indexes, by name; see docs/services/indexes.md. The first file that names one defines it; " +
-					"change it with drover cluster set."},
+				doc:     "Indexes, by name; see docs/services/indexes.md. " + clusterWide},
 			{name: "feeds", field: func(c *Config, i int) any { return &c.Types[i].Feeds },
 				example: "[type.feeds]\n# " + `sql = "toSql"`,
 				doc: "Feeds, by name, each with the effect that receives the changes; see docs/services/feeds.md. " +
-					"The first file that names one defines it; change it with drover cluster set."},
+					clusterWide},
 		}),
 	},
 	{

@@ -223,6 +223,7 @@ func (e *Entry) check() error {
 		{KindCreateCluster, e.CreateCluster != nil},
 		{KindUpdateWorkers, e.UpdateWorkers != nil},
 		{KindEditNames, e.EditNames != nil},
+		{KindSetWorkerSetting, e.SetWorkerSetting != nil},
 		{KindConfigure, e.Configure != nil},
 		{KindPutServer, e.PutServer != nil},
 		{KindRemoveServer, e.RemoveServer != nil},

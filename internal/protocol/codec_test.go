@@ -259,6 +259,9 @@ func entries() []*Entry {
 				Stopped: shards, Failed: shards, TimedOut: shards, Lapsed: shards,
 			}}}
 		}),
+		e(KindSetWorkerSetting, func(e *Entry) {
+			e.SetWorkerSetting = &SetWorkerSetting{Type: "poller", Key: "worker.lease", From: WorkerSettings{Lease: 9}}
+		}),
 		e(KindEditNames, func(e *Entry) {
 			e.EditNames = &EditNames{
 				Type: "camera", Put: []NamedShard{{"gate-3", []byte(`{"fps":5}`), "site=oslo"}}, Delete: []string{"a"},

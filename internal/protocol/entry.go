@@ -112,6 +112,7 @@ type Entry struct {
 	SetRule          *SetRule          `cbor:"67,keyasint,omitempty"`
 	UpdateWorkers    *UpdateWorkers    `cbor:"78,keyasint,omitempty"`
 	EditNames        *EditNames        `cbor:"79,keyasint,omitempty"`
+	SetWorkerSetting *SetWorkerSetting `cbor:"90,keyasint,omitempty"`
 }
 
 // CreateCluster is the first entry of a cluster's log.

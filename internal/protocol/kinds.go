@@ -66,6 +66,7 @@ var entryKinds = [256]kind{
 	KindSetRule:          {"set_rule", 9},
 	KindUpdateWorkers:    {"update_workers", VersionOfWorkers},
 	KindEditNames:        {"edit_names", VersionOfSafeDefaults},
+	KindSetWorkerSetting: {"set_worker_setting", VersionOfWorkerSettings},
 }
 
 // String gives the kind's name.

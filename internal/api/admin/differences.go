@@ -36,24 +36,10 @@ type fileComparer struct {
 
 func newFileComparer(c Config) *fileComparer {
 	c.Mux.Handle(callSharedKeys, func(context.Context, transport.Peer, []byte) ([]byte, error) {
-		file := withReloadedPolicies(c.File, c.Reloaded())
+		file := c.Reloaded()
 		return cbor.Marshal(sharedKeys{Coordinator: c.Raft != nil, Values: config.Shared(file, c.Raft != nil)})
 	})
 	return &fileComparer{fanOut: newFanOut(c)}
-}
-
-// withReloadedPolicies applies the only shared keys that need no restart.
-func withReloadedPolicies(running, reloaded *config.Config) *config.Config {
-	if reloaded == nil {
-		return running
-	}
-	types := slices.Clone(running.Types)
-	for _, t := range reloaded.Types {
-		if i := slices.IndexFunc(types, func(o config.Type) bool { return o.Name == t.Name }); i >= 0 {
-			types[i].Digest, types[i].SigningKeys, types[i].OnFinding = t.Digest, t.SigningKeys, t.OnFinding
-		}
-	}
-	return running.With(types)
 }
 
 // Differences returns the keys that differ among the running nodes, by name.

@@ -53,7 +53,7 @@ func newMemberAPI(c Config, restores *restoreMonitor, files *fileComparer) *memb
 		self: c.Self, peers: c.Peers, session: c.Session, shardMap: c.ShardMap, voters: c.Membership.Voters,
 		monitor: c.Membership.Monitor, upgrader: c.Membership.Upgrader, routing: c.Routing, calls: c.Calls,
 		log: c.Logger, removedTypes: c.RemovedTypes, unknownTypes: c.UnknownTypes, drops: c.Drops, restores: restores,
-		peerWarnings: c.PeerWarnings, regions: c.Regions, files: files,
+		peerWarnings: c.PeerWarnings, regions: c.Regions(), files: files,
 	}
 	c.Mux.Handle(callMailboxes, a.serveMailboxes)
 	c.Mux.Handle(callWaiting, func(context.Context, transport.Peer, []byte) ([]byte, error) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/droverhq/drover/internal/api/httpapi"
 	"github.com/droverhq/drover/internal/api/spec"
+	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/datamodel/index"
@@ -50,7 +51,8 @@ type projectionAPI struct {
 	queries    *query.Service
 	shardMap   ShardMap
 	operations *operationAPI
-	filed      map[sharding.TypeName]map[string]string // the definitions of each type in this node's file
+	file       func() *config.Config
+	previous   *datadir.PreviousConfig
 	log        *slog.Logger
 	warned     logging.Limiter
 	now        func() time.Time
@@ -59,14 +61,11 @@ type projectionAPI struct {
 func newProjectionAPI(c Config, operations *operationAPI) *projectionAPI {
 	a := &projectionAPI{
 		fanOut: newFanOut(c), plane: c.Projections, queries: query.New(c.Projections, c.Calls, c.Mux),
-		shardMap: c.ShardMap, operations: operations, filed: map[sharding.TypeName]map[string]string{}, log: c.Logger,
-		warned: logging.Limiter{Every: time.Hour}, now: c.Now,
-	}
-	for _, t := range c.File.Types {
-		a.filed[sharding.TypeName(t.Name)] = config.Projections(t)
+		shardMap: c.ShardMap, operations: operations, file: c.Reloaded, log: c.Logger,
+		warned: logging.Limiter{Every: time.Hour}, now: c.Now, previous: c.Previous,
 	}
 	c.Mux.Handle(callProjections, func(context.Context, transport.Peer, []byte) ([]byte, error) {
-		return cbor.Marshal(projectionReport{a.self.Node, a.plane.ProjectionStatus(), a.filed})
+		return cbor.Marshal(projectionReport{a.self.Node, a.plane.ProjectionStatus(), a.filed()})
 	})
 	c.Mux.Handle(callWhyEmpty, rpc.Decoded(a.serveExplain))
 	c.Mux.Handle(callReview, rpc.Decoded(a.serveReview))
@@ -86,8 +85,12 @@ func (a *projectionAPI) register(s *httpapi.Server) {
 
 func (a *projectionAPI) page(ctx context.Context, r spec.CountRequest, after string, limit int) (query.Page, error) {
 	// The node may have just started.
-	if err := a.defineFromFile(ctx, r.Type, definition.Indexes+"."+r.Index); err != nil {
-		return query.Page{}, err
+	key := definition.Indexes + "." + r.Index
+	if a.plane.Definitions(r.Type).Logged.Find(key).Key == "" {
+		err := a.defineFromFile(ctx, r.Type, key, a.filed()[r.Type][key])
+		if err != nil {
+			return query.Page{}, err
+		}
 	}
 	return a.queries.Find(ctx, query.Query{
 		Type: r.Type, Index: r.Index, Query: index.Query{Equal: r.Equal, From: r.From, Before: r.Before},

@@ -14,6 +14,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/datamodel/index/definition"
 	"github.com/droverhq/drover/internal/entity/query"
 	"github.com/droverhq/drover/internal/net/rpc"
@@ -21,7 +22,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// The first file that names an index or a feed defines it. After that, only an operator changes it.
+// The first file that names an index or a feed defines it. After that, an operator or an edit of a file changes it.
 
 // set defines or removes an index or a feed.
 func (a *projectionAPI) set(ctx context.Context, t sharding.TypeName, key, value string) error {
@@ -86,20 +87,34 @@ func (a *projectionAPI) submit(ctx context.Context, c protocol.SetProjection) er
 	return err
 }
 
+// filed returns the definitions of each type in this node's file.
+func (a *projectionAPI) filed() map[sharding.TypeName]map[string]string {
+	all := map[sharding.TypeName]map[string]string{}
+	for _, t := range a.file().Types {
+		all[sharding.TypeName(t.Name)] = config.Projections(t)
+	}
+	return all
+}
+
 // defineFromFile submits a definition of this node's file, if the cluster has never had its key.
-func (a *projectionAPI) defineFromFile(ctx context.Context, t sharding.TypeName, key string) error {
-	if a.filed[t][key] == "" || a.plane.Definitions(t).Logged.Find(key).Key != "" {
+func (a *projectionAPI) defineFromFile(ctx context.Context, t sharding.TypeName, key, filed string) error {
+	if filed == "" || a.plane.Definitions(t).Logged.Find(key).Key != "" {
 		return nil
 	}
-	return a.submit(ctx, protocol.SetProjection{Type: t, Key: key, Spec: a.filed[t][key], FromFile: true})
+	return a.submit(ctx, protocol.SetProjection{Type: t, Key: key, Spec: filed, FromFile: true})
 }
 
 // run submits the file's definitions, and has the shards of types with definitions allocated, until ctx ends.
 func (a *projectionAPI) run(ctx context.Context) {
+	var file *config.Config
+	var filed map[sharding.TypeName]map[string]string
 	for wait.For(ctx, time.Second) == nil {
-		for _, t := range slices.Sorted(maps.Keys(a.filed)) {
-			for _, key := range slices.Sorted(maps.Keys(a.filed[t])) {
-				a.followFile(ctx, t, key)
+		if next := a.file(); next != file {
+			file, filed = next, a.filed()
+		}
+		for _, t := range slices.Sorted(maps.Keys(filed)) {
+			for _, key := range slices.Sorted(maps.Keys(filed[t])) {
+				a.followFile(ctx, t, key, filed[t][key])
 			}
 			if !a.plane.Definitions(t).Empty() {
 				a.allocate(t)
@@ -108,18 +123,17 @@ func (a *projectionAPI) run(ctx context.Context) {
 	}
 }
 
-func (a *projectionAPI) followFile(ctx context.Context, t sharding.TypeName, key string) {
-	err := a.defineFromFile(ctx, t, key)
+func (a *projectionAPI) followFile(ctx context.Context, t sharding.TypeName, key, filed string) {
+	err := a.defineFromFile(ctx, t, key, filed)
 	name, present := spec.RuleSetting(t, key), a.plane.Definitions(t).Logged.Find(key)
 	var why string
 	switch {
 	case rpc.HasKind(err, problem.BadRequest), rpc.HasKind(err, problem.Conflict),
 		rpc.HasKind(err, problem.NotDurable):
 		why = problem.Detail(err)
-	case present.Key != "" && present.Spec != a.filed[t][key]:
-		why = fmt.Sprintf("the cluster has another value than the file had when this node started. If the file has "+
-			"it now, nothing is wrong. Otherwise change the file, or run drover cluster set %s '%s'", name,
-			a.filed[t][key])
+	case present.Key != "" && present.Spec != filed && !a.isPending(t, key):
+		why = fmt.Sprintf("the cluster has another value: change the file and reload it, or run "+
+			"drover cluster set %s '%s'", name, filed)
 	default:
 		return
 	}
@@ -127,6 +141,11 @@ func (a *projectionAPI) followFile(ctx context.Context, t sharding.TypeName, key
 	if ok {
 		a.log.Warn("a definition in node.toml is not in force", "setting", name, "cause", why)
 	}
+}
+
+// isPending reports whether a key has changed in the file, and fileChanges has yet to apply it.
+func (a *projectionAPI) isPending(t sharding.TypeName, key string) bool {
+	return slices.Contains(a.previous.Pending(typeSectionName(t)), key)
 }
 
 // allocate gives all shards an owner. In a database, one without an owner may have entities and undelivered changes.

@@ -25,19 +25,21 @@ type readinessAPI struct {
 	clusterID func() sharding.Incarnation
 	refusal   func() error
 	warnings  func() []string
-	loading   func() string
-	services  func() map[sharding.TypeName]error
-	session   Session
-	stores    map[string]journal.Store
-	raft      *control.Server
-	monitor   *membership.Monitor
-	life      Lifecycle
-	replicas  *replica.Store // nil if no type uses the embedded storage engine
-	catchUp   *catchUpGate
-	vote      *voteGate
-	replaced  func()                     // once both gates are open
-	health    func() protocol.Conditions // of this node
-	restores  *restoreMonitor
+	// refusedKeys describes the changes of node.toml that the cluster has not taken. It may be nil.
+	refusedKeys func() []string
+	loading     func() string
+	services    func() map[sharding.TypeName]error
+	session     Session
+	stores      map[string]journal.Store
+	raft        *control.Server
+	monitor     *membership.Monitor
+	life        Lifecycle
+	replicas    *replica.Store // nil if no type uses the embedded storage engine
+	catchUp     *catchUpGate
+	vote        *voteGate
+	replaced    func()                     // once both gates are open
+	health      func() protocol.Conditions // of this node
+	restores    *restoreMonitor
 }
 
 func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonitor) *readinessAPI {
@@ -46,7 +48,7 @@ func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonito
 		hasMap:     func() bool { return isRegistered(c.Peers, c.Self) },
 		recovering: func() int { return c.Replicas.Health().Recovering },
 		forbidden:  func() string { return lostToRequire(c.ShardMap, c.Peers.Registered(), c.Self) },
-		atMinimum:  func() []replication.Place { return shardsAtMinimum(c.ShardMap, c.Regions, c.Peers.Registered()) },
+		atMinimum:  func() []replication.Place { return shardsAtMinimum(c.ShardMap, c.Regions(), c.Peers.Registered()) },
 	}
 	gate.open.Store(c.Replicas == nil)
 	losses := newReplacement(c)
@@ -122,6 +124,9 @@ func (a *readinessAPI) Ready() spec.ReadyView {
 	}
 	if a.warnings != nil {
 		warnings = append(warnings, a.warnings()...)
+	}
+	if a.refusedKeys != nil {
+		warnings = append(warnings, a.refusedKeys()...)
 	}
 	view := spec.ReadyView{Ready: true, Warnings: warnings}
 	for _, c := range conditions {

@@ -36,7 +36,7 @@ func newReplacement(c Config) *replacement {
 		defer cancel()
 		return c.Calls.Query(ctx, m, callMailboxes, nil, new(uint64)) // any cheap call would do
 	}
-	return &replacement{c.ShardMap, c.Regions, c.Peers,
+	return &replacement{c.ShardMap, c.Regions(), c.Peers,
 		&rollCall{call: call, answers: map[sharding.Member]*rollCallAnswer{}}}
 }
 

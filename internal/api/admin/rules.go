@@ -3,11 +3,8 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -25,8 +22,6 @@ import (
 
 const callRules = "rules/1" // rulesQuery → spec.RulesView, in JSON; to the leader
 
-const rulesLogInterval = 5 * time.Second
-
 // rulesQuery asks for the rules of all types, or for those that one type would have after a change.
 type rulesQuery struct {
 	Plan *protocol.SetRule `cbor:"0,keyasint,omitempty"`
@@ -34,18 +29,13 @@ type rulesQuery struct {
 
 // rulesAPI shows and changes the placement rules.
 type rulesAPI struct {
-	self       sharding.Member
-	regions    []protocol.RegionInfo // of this node's file
 	operations *operationAPI
 	raft       *control.Server
 	calls      *rpc.Client
-	log        *slog.Logger
 }
 
 func newRulesAPI(c Config, operations *operationAPI) *rulesAPI {
-	a := &rulesAPI{
-		self: c.Self, regions: c.Regions, operations: operations, raft: c.Raft, calls: c.Calls, log: c.Logger,
-	}
+	a := &rulesAPI{operations: operations, raft: c.Raft, calls: c.Calls}
 	c.Mux.Handle(callRules, rpc.Decoded(a.serveRules))
 	return a
 }
@@ -217,32 +207,4 @@ func (a *rulesAPI) asSettings(ctx context.Context) []spec.SettingView {
 			})
 	}
 	return slices.DeleteFunc(views, func(s spec.SettingView) bool { return s.Value == "" && len(s.Drift) == 0 })
-}
-
-// logRules logs each warning about the rules in this node's file when it begins to apply, until ctx ends.
-func (a *rulesAPI) logRules(ctx context.Context) {
-	tick := time.NewTicker(rulesLogInterval)
-	defer tick.Stop()
-	var logged []string
-	for slices.ContainsFunc(a.regions, func(g protocol.RegionInfo) bool { return g.HasRules() }) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		var warnings []string
-		for _, s := range a.asSettings(ctx) {
-			k := slices.IndexFunc(s.Drift, func(d spec.FiledView) bool { return d.Node == a.self.Node })
-			if k >= 0 {
-				warnings = append(warnings, fmt.Sprintf("%s is %q in the cluster, but this node's file says %q: "+
-					"change the file, or the cluster with drover cluster set", s.Name, s.Value, s.Drift[k].Value))
-			}
-		}
-		for _, w := range warnings {
-			if !slices.Contains(logged, w) {
-				a.log.Warn(w)
-			}
-		}
-		logged = warnings
-	}
 }

@@ -16,7 +16,12 @@ import (
 const kindsDir = "kinds"
 
 // KindFile returns the path of a type's record.
-func (d *Dir) KindFile(t sharding.TypeName) string { return d.Path(kindsDir, string(t)) }
+func (d *Dir) KindFile(t sharding.TypeName) string { return KindFileIn(d.path, t) }
+
+// KindFileIn is KindFile for a data_dir that need not be open.
+func KindFileIn(dir string, t sharding.TypeName) string {
+	return filepath.Join(dir, kindsDir, string(t))
+}
 
 // RecordedKind returns the entity kind on record for a type, or "".
 func (d *Dir) RecordedKind(_ context.Context, t sharding.TypeName) (string, error) {
@@ -25,7 +30,7 @@ func (d *Dir) RecordedKind(_ context.Context, t sharding.TypeName) (string, erro
 
 // KindIn is RecordedKind for a data_dir that need not be open.
 func KindIn(dir string, t sharding.TypeName) (string, error) {
-	b, err := os.ReadFile(filepath.Join(dir, kindsDir, string(t)))
+	b, err := os.ReadFile(KindFileIn(dir, t))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

@@ -238,6 +238,11 @@ func (p *Plane) MembershipChanged() { p.post(session.MembershipChanged{}) }
 // StrategyFiled tells the cluster that this node's file names another strategy for one of its types now.
 func (p *Plane) StrategyFiled(ev session.StrategyFiled) { p.post(ev) }
 
+// SettingsFiled tells the cluster what a reloaded file says of this node's types.
+func (p *Plane) SettingsFiled(regions []protocol.RegionInfo) {
+	p.post(session.SettingsFiled{Regions: regions})
+}
+
 // TagsChanged registers this node with other tags.
 func (p *Plane) TagsChanged(tags map[string]string) { p.post(session.TagsChanged{Tags: tags}) }
 

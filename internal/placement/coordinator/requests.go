@@ -134,6 +134,8 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 			return nil, r
 		}
 		return &protocol.Entry{Kind: protocol.KindSetRule, SetRule: &q.Body}, Result{}
+	case SetWorkerSetting:
+		return workerSettingEntry(m.state, q)
 	case RecoverShard:
 		return m.recover(q)
 	}

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 
@@ -74,6 +75,19 @@ func (AdvanceRestore) request() {}
 type SetRule struct{ Body protocol.SetRule }
 
 func (SetRule) request() {}
+
+// SetWorkerSetting changes one setting of a worker type.
+type SetWorkerSetting struct{ Body protocol.SetWorkerSetting }
+
+func (SetWorkerSetting) request() {}
+
+func workerSettingEntry(s *metadata.State, q SetWorkerSetting) (*protocol.Entry, Result) {
+	t, next, r := s.CheckWorkerSetting(&q.Body)
+	if t == nil || reflect.DeepEqual(next, *t.WorkerSettings()) {
+		return nil, r
+	}
+	return &protocol.Entry{Kind: protocol.KindSetWorkerSetting, SetWorkerSetting: &q.Body}, Result{}
+}
 
 // SetService replaces the record of a service type. It answers conflict if another change came first.
 type SetService struct{ Body protocol.SetService }

@@ -100,6 +100,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return s.applyUpdateWorkers(e.UpdateWorkers)
 	case protocol.KindEditNames:
 		return applyTo(s, e.EditNames.Type, (*Type).applyEditNames, e.EditNames)
+	case protocol.KindSetWorkerSetting:
+		return s.applySetWorkerSetting(e.SetWorkerSetting)
 	case protocol.KindSettleTTL:
 		return s.applySettleTTL(e.SettleTTL)
 	case protocol.KindActivateVersion:

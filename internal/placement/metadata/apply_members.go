@@ -83,11 +83,7 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 		if g.Hosts {
 			t.eager, t.expect = g.Place == "eager", g.Expect
 		}
-		if g.Workers != nil {
-			next := *t.workers
-			next.Settings = *g.Workers
-			t.workers, t.nodes = &next, nil
-		}
+		t.adoptWorkerSettings(&g)
 		regions = append(regions, g)
 	}
 	slices.SortFunc(regions, func(a, b protocol.RegionInfo) int { return cmp.Compare(a.Type, b.Type) })

@@ -13,13 +13,13 @@ import (
 )
 
 // Placement rules are replicated state, so they also hold for the decisions that cannot wait for a strategy. The first
-// file that has a rule puts it into the log. After that only an operator changes it.
+// file that has a rule puts it into the log. After that only SetRule changes it, for an operator or a changed file.
 //
 // A node that require forbids is not eligible: no entry gives it a shard or a new replica (I33). The one exception is
 // failover, which gives it a shard whose state it has if no permitted replica can serve (see successors.go).
 //
-// What a forbidden node has already leaves it only once an operator has confirmed that, by setting the rule or by a
-// drain. So a mistake in a file, such as a lost tag, moves no data. Nor may a mistyped rule stop a type that is in use:
+// What a forbidden node has already leaves it only once that is confirmed, by SetRule or by a drain. So a
+// mistake in a file, such as a lost tag, moves no data. Nor may a mistyped rule stop a type that is in use:
 // a file's require waits until enough hosts match it.
 
 // rules is the replicated state of a type's placement rules.

@@ -22,7 +22,7 @@ import (
 
 // workerState is the replicated state of a worker type, besides the registrations.
 type workerState struct {
-	Settings protocol.WorkerSettings `cbor:"0,keyasint"` // of the node that has registered last
+	Settings protocol.WorkerSettings `cbor:"0,keyasint"` // see worker_settings.go
 	// BaseEpoch is the highest epoch from before the number of shards last changed, or of a deleted name.
 	BaseEpoch sharding.Epoch `cbor:"1,keyasint,omitempty"`
 	Goal      uint32         `cbor:"2,keyasint,omitempty"` // the number of shards to come; 0: it does not change

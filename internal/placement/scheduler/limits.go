@@ -37,7 +37,7 @@ type usage struct {
 	counted    *decision.Limits  // of the above, and the log; nil after any change
 }
 
-// Expect counts the owners that an entry chooses, until done is called.
+// Expect counts the owners that an entry chooses, or may fail over to, until done is called.
 func (r *Rules) Expect(e *protocol.Entry) (done func()) {
 	u := &r.usage
 	u.proposed, u.counted = append(u.proposed, e), nil
@@ -84,6 +84,7 @@ func (r *Rules) limits() *decision.Limits {
 			r.count(uint32(e.AssignHomes.Homes[k].Shard), e.AssignHomes.Homes[k].Owner)
 		}
 	}
+	r.countFailovers()
 	return u.counted
 }
 

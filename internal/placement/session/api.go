@@ -55,6 +55,9 @@ type (
 		Rejection protocol.Rejection
 		TypeOffer
 	}
+	// SettingsFiled has the regions of a reloaded file. The session takes their rules, min_replicas and worker settings,
+	// and registers again if one has changed.
+	SettingsFiled struct{ Regions []protocol.RegionInfo }
 	// TagsChanged replaces the node's tags. The session registers again.
 	TagsChanged struct{ Tags map[string]string }
 	// LoadMeasured is what the next renewal reports.
@@ -77,6 +80,7 @@ func (DirectiveReceived) event() {}
 func (LeaderHinted) event()      {}
 func (MembershipChanged) event() {}
 func (StrategyFiled) event()     {}
+func (SettingsFiled) event()     {}
 func (TagsChanged) event()       {}
 func (LoadMeasured) event()      {}
 func (StoreCounted) event()      {}

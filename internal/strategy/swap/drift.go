@@ -78,6 +78,9 @@ func (w *files) tellDrift(ctx context.Context) {
 		if inForce[f.typ()].Seq == 0 && f.first.offer == session.Offered { // a file's is on its way into the log
 			return
 		}
+		if f.atStart && f.pending { // its outcome decides
+			return
+		}
 	}
 	w.drift = time.Time{}
 	w.upgrading = activated && w.s.isUpgraded()
@@ -114,7 +117,7 @@ func (w *files) compare(f *filed, inForce protocol.StrategySpec, upgrade bool) {
 		return
 	}
 	if upgrade && w.isOutdated(f, inForce, differs) {
-		f.pending, f.due = true, time.Now()
+		f.pending, f.replacesBuiltin, f.due = true, true, time.Now()
 		w.s.log.Info("the cluster runs a built-in strategy of an earlier release; proposing this release's version",
 			"type", f.entry.Name, "strategy", f.spec.Source, "digest", digest.Digest(inForce.Digest))
 		return

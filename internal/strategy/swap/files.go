@@ -5,21 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/trust"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/session"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
 
 // files proposes what changes in this node's files while it runs: the modules that its types' strategies name, and
-// their entries in node.toml. At the start the replicated state wins over a file. A change that the node sees later
-// is proposed like any other.
+// their entries in node.toml. What has changed while it was stopped is proposed too.
 //
 // Start fills it. Afterwards the goroutine of WatchFiles owns it.
 type files struct {
@@ -34,6 +34,12 @@ type files struct {
 type filed struct {
 	entry config.Type
 	spec  protocol.StrategySpec // what was last seen, and has been told to the leader
+
+	values datadir.Values // of spec; see previous.go
+	seq    string         // of the active strategy at the last attempt
+
+	atStart         bool // the pending change was found at the start, and waits for the node's registration
+	replacesBuiltin bool // the pending change brings this release's build of the active module
 
 	first    first // see first.go
 	outdated bool  // the active strategy is an earlier release's built-in one, and no change of the file replaces it
@@ -115,6 +121,9 @@ func (w *files) look(ctx context.Context) (next time.Time) {
 		if f.first.offer != session.Offered {
 			soonest(f.first.due)
 			continue
+		}
+		if f.pending && f.atStart && !w.s.cluster.Registered() {
+			f.due = time.Now().Add(firstPoll)
 		}
 		if f.pending && !time.Now().Before(f.due) {
 			w.propose(ctx, f)
@@ -202,7 +211,8 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 	f.dropped = false
 	known := w.s.modules.Signatures(spec.Digest)
 	isNew := func(one trust.Signature) bool { return !slices.Contains(known, one) }
-	if len(metadata.Differences(spec, f.spec)) == 0 && !retry && !slices.ContainsFunc(signed, isNew) {
+	values := valuesOf(f.entry, spec)
+	if maps.Equal(values, f.values) && !retry && !slices.ContainsFunc(signed, isNew) {
 		if f.rejection.Unread {
 			f.rejection = protocol.Rejection{}
 			w.announce(f)
@@ -213,7 +223,8 @@ func (w *files) take(f *filed, at stamps, wasm []byte, signed []trust.Signature)
 		f.first.edited, f.first.due = true, time.Time{}
 		return
 	}
-	f.spec, f.wasm, f.signed = spec, wasm, signed
+	f.spec, f.values, f.wasm, f.signed = spec, values, wasm, signed
+	f.replacesBuiltin = false
 	w.s.named.Store(f.typ(), digest.Digest(spec.Digest))
 	f.pending, f.due, f.wait, f.refused, f.warned, f.tries = true, time.Now(), 0, false, false, 0
 	f.rejection = protocol.Rejection{}

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
@@ -138,6 +139,8 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 		Node: name, Types: cfg.Types, Store: store, Cluster: r, BuiltinName: strategies.NameOf, Logger: log,
 	})
 	require.NoError(w.t, err)
+	previous, err := datadir.OpenPreviousConfig(dir, log)
+	require.NoError(w.t, err)
 	r.Service = New(Config{
 		Node:        name,
 		Server:      r.server,
@@ -149,6 +152,7 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 		Runtime:     rt,
 		BuiltinName: strategies.NameOf,
 		ReleaseFile: filepath.Join(dir, "builtins"),
+		Previous:    previous,
 		Patience:    patience,
 		Count:       r.count,
 		Refuse:      func(config.Type, *problem.Error) { log.Error("the node ends") },

@@ -15,14 +15,16 @@ import (
 )
 
 // Start takes the strategy that this node's file names for a type. The node tells it to the leader when it registers,
-// and the leader puts it in force only if the type has no strategy yet. A module's file is judged, admitted and kept
-// here, so that a bad one ends the start and not the first decision.
+// and the leader puts it in force only if the type has no strategy yet. Otherwise WatchFiles proposes what has
+// changed since the last run. A module's file is judged, admitted and kept here, so that a bad one ends the start and
+// not the first decision.
 func (s *Service) Start(ctx context.Context, entry config.Type) (protocol.StrategySpec, error) {
 	spec, err := s.startSpec(ctx, entry)
 	if err != nil {
 		return spec, err
 	}
-	f := &filed{entry: entry, spec: spec}
+	f := &filed{entry: entry, spec: spec, values: valuesOf(entry, spec)}
+	s.files.resume(f)
 	_, f.first.examined = s.cfg.BuiltinName(spec.Digest)
 	if _, isFile := entry.StrategyPath(); isFile && !f.first.examined {
 		s.examine(ctx, f)

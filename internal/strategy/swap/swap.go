@@ -6,7 +6,7 @@
 //  1. A change comes in at any node, in one of three ways. Swap, Promote, Rollback and EndShadow take requests, from
 //     the command line or by HTTP (request.go, choice.go). WatchFiles sees changes of a module's file and of node.toml
 //     (files.go, reload.go, filechange.go). Start takes what the files say when the node starts (start.go,
-//     first.go).
+//     first.go). Only the keys that differ from the node's previous files count (previous.go).
 //  2. That node proposes the change (propose.go): it judges whether node.toml trusts the module (package registry),
 //     admits the module, which examines and compiles it, keeps it, rehearses it (gate.go), and asks the leader.
 //  3. The leader decides (decide.go): it judges and admits the module too, spreads it over a majority of the voters
@@ -26,9 +26,11 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/base/logging"
 	"github.com/droverhq/drover/internal/base/problem"
@@ -84,12 +86,13 @@ func (e *LastingError) Unwrap() error { return e.Err }
 
 // Config makes a Service. Every field is needed.
 type Config struct {
-	Node    sharding.NodeID
-	Server  sharding.Incarnation // this node's, as Log.Voters names it
-	File    *config.Config       // the node's, as it was read at the start
-	Reloads <-chan *config.Config
-	Cluster Cluster
-	Log     Log
+	Node     sharding.NodeID
+	Server   sharding.Incarnation // this node's, as Log.Voters names it
+	File     *config.Config       // the node's, as it was read at the start
+	Reloads  <-chan *config.Config
+	Previous *datadir.PreviousConfig
+	Cluster  Cluster
+	Log      Log
 
 	Registry    *registry.Registry
 	Runtime     *host.Runtime
@@ -119,8 +122,9 @@ type Service struct {
 
 	forbidden logging.Limiter // bounds what is said of strategies that may not run here
 
-	files files    // Start's, then WatchFiles'
-	named sync.Map // type → the digest.Digest that this node's files name
+	files    files                         // Start's, then WatchFiles'
+	reloaded atomic.Pointer[config.Config] // Config.File with the keys that the last reload has applied
+	named    sync.Map                      // type → the digest.Digest that this node's files name
 
 	undeclared sync.Map // policyKey → the text of the finding unknown-metric
 
@@ -141,6 +145,7 @@ func New(cfg Config) *Service {
 	}
 	s.forbidden.Every = time.Minute
 	s.files.s = s
+	s.reloaded.Store(cfg.File)
 	s.looking, s.stop = context.WithCancel(context.Background())
 	s.Strategist = runner.New(runner.Config{
 		Runtime:  cfg.Runtime,

@@ -107,7 +107,7 @@ func sameTerms(a, b protocol.StrategySpec) bool {
 
 // checkMetrics refuses a policy whose metrics this node's file does not declare. A forced change gets a warning.
 func (s *Service) checkMetrics(ctx context.Context, g *gate, next protocol.StrategySpec) ([]problem.Finding, error) {
-	entry, filed := s.cfg.File.Type(string(g.typ))
+	entry, filed := s.reloaded.Load().Type(string(g.typ))
 	if !filed || sameTerms(g.active, next) {
 		return nil, nil
 	}

@@ -73,6 +73,14 @@ func TestPolicies(t *testing.T) {
 	})
 }
 
+// A failback was planned behind a deregistration, whose failover then filled the same node.
+func TestAMoveLeavesRoomForAFailoverOnItsWay(t *testing.T) {
+	o := withPolicy(158)
+	if r := Run(o); r.Violation != nil {
+		t.Error(report(o, r))
+	}
+}
+
 // TestPolicyMutations takes out each check of a policy's terms, and I41 or I42 must notice.
 func TestPolicyMutations(t *testing.T) {
 	if testing.Short() {

@@ -128,6 +128,10 @@ func (w *world) disturbWorkers() {
 	case 20:
 		if w.opts.Seed%3 == 0 {
 			w.ask(coordinator.Reshard{Type: workerType, Shards: 1 + w.rng.Uint32N(9)}, nil)
+		} else {
+			set := protocol.SetWorkerSetting{Type: workerType, Key: "worker.start_rate"}
+			set.From.StartEvery = 50_000 * int64(shard%2)
+			w.ask(coordinator.SetWorkerSetting{Body: set}, nil)
 		}
 	case 21, 22:
 		k.fadeUntil = until + int64(w.workerLease())

@@ -1,0 +1,204 @@
+package datadir
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"sync"
+
+	"github.com/droverhq/drover/sharding"
+)
+
+// The cluster stores some keys of node.toml, such as a type's rules and its strategy. A node must apply an edit of
+// such a key, but must not bring back an old value merely because its file is outdated. So it compares its file with
+// its own previous one, and not with the cluster:
+//
+//  1. The first values of a section are only recorded.
+//  2. A key with another value than the recorded one becomes pending.
+//  3. It stays pending, across restarts too, until the cluster has taken it.
+//  4. If the cluster refuses it, the cluster's own value is recorded. Once that changes, somebody has made a later
+//     decision, and the key is no longer pending.
+
+const previousFile = "previous-config.json"
+
+// Values are the values of a section's keys, in any form that is equal if they are. A missing key has the value "".
+type Values map[string]string
+
+// FixedKeys are the keys of a type that the cluster has accepted from this node, and that a restart cannot change.
+type FixedKeys struct {
+	// Shards are the numbers that the type is known to have had, the present one last. A named type has none.
+	Shards       []uint32 `json:"shards,omitempty"`
+	KeySeparator string   `json:"key_separator,omitempty"`
+	Persistence  string   `json:"persistence,omitempty"` // empty if the type stores nothing, or is not hosted here
+	Workers      bool     `json:"workers,omitempty"`
+	Named        bool     `json:"named,omitempty"`
+}
+
+type previousKey struct {
+	Value   string `json:"value"`
+	Pending bool   `json:"pending,omitempty"`
+	// RefusedAt is the value that the cluster had when it first refused Value. It is nil unless Pending.
+	RefusedAt *string `json:"refused_at,omitempty"`
+}
+
+type previousRecord struct {
+	Sections map[string]map[string]previousKey `json:"sections"`
+	Fixed    map[sharding.TypeName]FixedKeys   `json:"fixed,omitempty"`
+}
+
+// PreviousConfig is the record of the configuration that a node had last. Any goroutine may use it, but each section
+// must have one owner. If the disk fails, it logs that, and works from memory until a later write succeeds.
+type PreviousConfig struct {
+	file string
+	log  *slog.Logger
+
+	mu      sync.Mutex
+	record  previousRecord
+	unsaved bool // the last write has failed
+}
+
+// OpenPreviousConfig reads the record in a data_dir, which need not have one. It writes nothing.
+func OpenPreviousConfig(dir string, log *slog.Logger) (*PreviousConfig, error) {
+	p := &PreviousConfig{file: filepath.Join(dir, previousFile), log: log}
+	stored, err := os.ReadFile(p.file)
+	if err == nil {
+		err = json.Unmarshal(stored, &p.record)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("cannot read %s (%w): if it is damaged, delete it; the next start then applies no "+
+			"change of node.toml to the cluster", p.file, err)
+	}
+	if p.record.Sections == nil {
+		p.record.Sections = map[string]map[string]previousKey{}
+	}
+	return p, nil
+}
+
+// Begin records the values of a section, unless it has some.
+func (p *PreviousConfig) Begin(section string, values Values) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.record.Sections[section] != nil {
+		return
+	}
+	keys := map[string]previousKey{}
+	for name, value := range values {
+		keys[name] = previousKey{Value: value}
+	}
+	p.record.Sections[section] = keys
+	p.save()
+}
+
+// Differs reports whether some key has another value than the recorded one.
+func (p *PreviousConfig) Differs(section string, values Values) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.differing(section, values)) > 0
+}
+
+func (p *PreviousConfig) differing(section string, values Values) []string {
+	keys := p.record.Sections[section]
+	names := slices.AppendSeq(slices.Collect(maps.Keys(keys)), maps.Keys(values))
+	return slices.DeleteFunc(names, func(name string) bool { return keys[name].Value == values[name] })
+}
+
+// Update records the values of a section that has begun. Those that differ become pending.
+func (p *PreviousConfig) Update(section string, values Values) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	changed := p.differing(section, values)
+	for _, name := range changed {
+		p.record.Sections[section][name] = previousKey{Value: values[name], Pending: true}
+	}
+	if len(changed) > 0 || p.unsaved {
+		p.save()
+	}
+}
+
+// Pending returns the keys of a section that the cluster has yet to take, sorted.
+func (p *PreviousConfig) Pending(section string) (names []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for name, key := range p.record.Sections[section] {
+		if key.Pending {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Done records that some keys are no longer pending.
+func (p *PreviousConfig) Done(section string, names ...string) {
+	p.change(section, names, func(key *previousKey) { key.Pending, key.RefusedAt = false, nil })
+}
+
+// Refused records that the cluster has refused some pending keys, while its own value was current.
+func (p *PreviousConfig) Refused(section, current string, names ...string) {
+	p.change(section, names, func(key *previousKey) {
+		if key.Pending && key.RefusedAt == nil {
+			key.RefusedAt = &current
+		}
+	})
+}
+
+// Superseded reports whether the cluster has refused a key, and has got another value since.
+func (p *PreviousConfig) Superseded(section, current, name string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	was := p.record.Sections[section][name].RefusedAt
+	return was != nil && *was != current
+}
+
+func (p *PreviousConfig) change(section string, names []string, edit func(*previousKey)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	keys, changed := p.record.Sections[section], false
+	for _, name := range names {
+		key := keys[name]
+		edit(&key)
+		if key != keys[name] {
+			keys[name], changed = key, true
+		}
+	}
+	if changed {
+		p.save()
+	}
+}
+
+// Fixed returns the fixed keys of a type, or false if the node did not have the type when it last ran.
+func (p *PreviousConfig) Fixed(t sharding.TypeName) (FixedKeys, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	keys, known := p.record.Fixed[t]
+	return keys, known
+}
+
+// SetFixed replaces the fixed keys of all types. The caller must not change them afterwards.
+func (p *PreviousConfig) SetFixed(all map[sharding.TypeName]FixedKeys) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	same := maps.EqualFunc(all, p.record.Fixed, func(a, b FixedKeys) bool { return reflect.DeepEqual(a, b) })
+	if !same {
+		p.record.Fixed = all
+		p.save()
+	}
+}
+
+func (p *PreviousConfig) save() {
+	text, err := json.MarshalIndent(p.record, "", "  ")
+	if err == nil {
+		err = WriteFile(p.file, append(text, '\n'))
+	}
+	if err != nil && !p.unsaved {
+		p.log.Warn("cannot record the configuration in data_dir; retrying", "error", err)
+	}
+	p.unsaved = err != nil
+}
