@@ -31,7 +31,8 @@ func (r *Rules) countFailovers() {
 		}
 	}
 	for i, owner := range v.Owners() {
-		if leaving[owner] || released[uint32(i)] {
+		losesOwner := leaving[owner] || released[uint32(i)]
+		if losesOwner && v.StoreOf(uint32(i)) != 0 {
 			r.countOnReplicas(uint32(i))
 		}
 	}
