@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/droverhq/drover/internal/api/admin"
 	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/config/workersettings"
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/entity/dataplane"
 	"github.com/droverhq/drover/internal/protocol"
@@ -45,7 +45,7 @@ func (n *Node) regionOf(t config.Type) protocol.RegionInfo {
 	rules, _ := selector.ParseRules(t.Require, t.Prefer) // they have been validated
 	g.Require, g.Prefer = rules.Texts()
 	if hasWorkers(t, n.kinds) {
-		g.Workers = admin.WorkerSettings(t)
+		g.Workers = workersettings.Of(t)
 		return g
 	}
 	g.Hosts = t.Role == "" || slices.Contains(n.cfg.Roles, t.Role)

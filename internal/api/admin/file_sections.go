@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/config/workersettings"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -90,8 +91,8 @@ func (s typeSection) values() datadir.Values {
 		values[keyMinReplicas] = strconv.Itoa(max(int(g.MinReplicas), 1))
 	}
 	if g.Workers != nil {
-		defaults := defaultWorkerValues()
-		for key, value := range workerValues(g.Workers) {
+		defaults := workersettings.Defaults()
+		for key, value := range workersettings.Values(g.Workers) {
 			if value != defaults[key] {
 				values[key] = value
 			}
@@ -200,11 +201,13 @@ func (s typeSection) applyWorkerSetting(ctx context.Context, key string) error {
 	if s.region.Workers == nil {
 		return nil // the name was that of a worker type, which has been dropped
 	}
-	wanted, applies := workerValues(s.region.Workers)[key]
+	wanted, applies := workersettings.Values(s.region.Workers)[key]
 	if !applies {
 		return nil
 	}
-	err := s.settings.workers.submit(ctx, s.region.Type, key, s.region.Workers)
+	err := s.settings.workers.submit(ctx, &protocol.SetWorkerSetting{
+		Type: s.region.Type, Key: key, From: *s.region.Workers,
+	})
 	if err == nil {
 		return nil
 	}

@@ -1,15 +1,10 @@
 package admin
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"maps"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -17,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/config/workersettings"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/metadata"
@@ -28,63 +24,6 @@ const callWorkerSettings = "worker-settings/1" // nothing → storedSettings; to
 
 // storedSettings are the settings in the replicated state, by their names for drover cluster set.
 type storedSettings map[string]spec.SettingView
-
-// WorkerSettings returns those of a worker type's table.
-func WorkerSettings(t config.Type) *protocol.WorkerSettings {
-	w := t.Worker
-	s := &protocol.WorkerSettings{
-		Lease: w.Lease.Milliseconds(), Timeout: w.Timeout.Milliseconds(), KeepFor: w.KeepFor.Milliseconds(),
-		Expect: uint32(w.Expect), MaxShards: uint32(w.MaxShards), Metrics: append([]string(nil), t.Load.Metrics...),
-		StartEvery: config.StartInterval(w.StartRate).Microseconds(),
-	}
-	if w.Named {
-		s.MaxNames = uint32(t.Shards)
-	}
-	if w.PrepareTimeout != protocol.DefaultPrepareTimeout { // or the node would register again after an upgrade
-		s.PrepareTimeout = w.PrepareTimeout.Milliseconds()
-	}
-	return s
-}
-
-// workerValues returns the settings of a worker type by key, as drover cluster set takes them.
-func workerValues(s *protocol.WorkerSettings) map[string]string {
-	values := map[string]string{
-		"worker.lease":           formatMillis(s.Lease),
-		"worker.timeout":         formatMillis(s.Timeout),
-		"worker.prepare_timeout": formatMillis(cmp.Or(s.PrepareTimeout, protocol.DefaultPrepareTimeout.Milliseconds())),
-		"worker.expect":          fmt.Sprint(s.Expect),
-		"worker.max_shards":      fmt.Sprint(s.MaxShards),
-		"worker.start_rate":      formatRate(time.Duration(s.StartEvery) * time.Microsecond),
-		"worker.keep_for":        formatMillis(s.KeepFor),
-		"load.metrics":           strings.Join(s.Metrics, ","),
-	}
-	if s.MaxNames > 0 {
-		values["shards"] = fmt.Sprint(s.MaxNames)
-	}
-	return values
-}
-
-func defaultWorkerValues() map[string]string {
-	return workerValues(WorkerSettings(config.DefaultNamedType()))
-}
-
-func formatMillis(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
-
-// formatRate is the inverse of config.StartInterval.
-func formatRate(interval time.Duration) string {
-	if interval == 0 {
-		return ""
-	}
-	unit, name := time.Hour, "h"
-	switch {
-	case interval <= time.Second:
-		unit, name = time.Second, "s"
-	case interval <= time.Minute:
-		unit, name = time.Minute, "m"
-	}
-	count := math.Round(1000*float64(unit)/float64(interval)) / 1000
-	return strconv.FormatFloat(count, 'f', -1, 64) + "/" + name
-}
 
 // parseWorkerSetting splits a name such as type.poller.worker.lease.
 func parseWorkerSetting(name string) (t sharding.TypeName, key string, ok bool) {
@@ -111,25 +50,22 @@ func newWorkerSettingsAPI(c Config, operations *operationAPI) *workerSettingsAPI
 }
 
 func (a *workerSettingsAPI) set(ctx context.Context, t sharding.TypeName, key, value string) error {
-	parsed, err := config.ParseWorkerSetting(string(t), key, value)
+	change, err := workersettings.Parse(t, key, value)
 	if err != nil {
 		return &problem.Error{Kind: problem.BadRequest, Detail: err.Error(),
 			Hint: "docs/reference/config.md describes the key"}
 	}
-	return a.submit(ctx, t, key, WorkerSettings(parsed))
+	return a.submit(ctx, change)
 }
 
-func (a *workerSettingsAPI) submit(
-	ctx context.Context, t sharding.TypeName, key string, from *protocol.WorkerSettings,
-) error {
-	change := &protocol.SetWorkerSetting{Type: t, Key: key, From: *from}
+func (a *workerSettingsAPI) submit(ctx context.Context, change *protocol.SetWorkerSetting) error {
 	return a.operations.submit(ctx, operation{Op: opSetWorker, Worker: change})
 }
 
 // asSettings lists the settings that are not at their defaults, in the cluster or in some file.
 func (a *workerSettingsAPI) asSettings(ctx context.Context) (views []spec.SettingView) {
 	all, _ := a.stored(ctx)
-	defaults := defaultWorkerValues()
+	defaults := workersettings.Defaults()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		_, key, _ := parseWorkerSetting(name)
 		if v := all[name]; v.Value != defaults[key] || len(v.Drift) > 0 {
@@ -169,7 +105,7 @@ func storedWorkerSettings(s *metadata.State) storedSettings {
 		if !t.HasWorkers() {
 			continue
 		}
-		for key, value := range workerValues(t.WorkerSettings()) {
+		for key, value := range workersettings.Values(t.WorkerSettings()) {
 			name := spec.RuleSetting(t.Name(), key)
 			all[name] = spec.SettingView{Name: name, Value: value}
 		}
@@ -177,7 +113,7 @@ func storedWorkerSettings(s *metadata.State) storedSettings {
 			if g.Workers == nil {
 				return
 			}
-			for key, value := range workerValues(g.Workers) {
+			for key, value := range workersettings.Values(g.Workers) {
 				if v := all[spec.RuleSetting(t.Name(), key)]; v.Value != value {
 					v.Drift = append(v.Drift, spec.FiledView{Node: node, Value: value})
 					all[v.Name] = v
