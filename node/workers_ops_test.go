@@ -258,7 +258,7 @@ func testOperatingWorkers(t *testing.T) {
 		assert.Equal(t, "no database", busiest[0].Unhealthy)
 		assert.Equal(t, 9, busiest[1].Shards)
 		b.awaitEvent(t, events.WorkersLost, "1 worker of poller .*: w2")
-		b.awaitEvent(t, events.WorkersUnhealthy, "1 worker of poller .*no database")
+		b.awaitEvent(t, events.WorkersUnhealthy, "1 worker of poller .*text is withheld")
 		page := scrape(t, a.addr.HTTP)
 		for _, line := range []string{
 			`drover_workers{state="up",type="poller"} 2`, `drover_workers_unhealthy{type="poller"} 1`,

@@ -11,6 +11,7 @@ import (
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -193,7 +194,8 @@ func (n *Narrator) countChanges(c *protocol.WorkerChanges) {
 		}
 		s := worker(WorkersUnhealthy, h.Member)
 		if s.changes == 1 {
-			s.Why = fmt.Sprintf("Cause on %s: %.400s.", h.Member.Node, h.Conditions[0].Message)
+			cause := workerapi.Redact(h.Conditions[0].Message) // the entry of an earlier release has the text
+			s.Why = fmt.Sprintf("Cause on %s: %.400s.", h.Member.Node, cause)
 		}
 	}
 	leaves := func(shard sharding.ShardID) Step {

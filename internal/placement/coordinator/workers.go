@@ -332,6 +332,7 @@ func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
 	}
 	for _, i := range f.TakeQuarantined() {
 		_, reason := f.Failure(i)
+		reason = workerapi.Redact(reason)
 		m.note(Note{Kind: NoteShardsFailed, Level: Warn, Type: t.Name(), Shard: sharding.ShardID(i), Count: 1,
 			Text: fmt.Sprintf("shard %s of %s is in quarantine: %s; see their logs", f.Label(i), t.Name(), reason)})
 	}
@@ -343,7 +344,7 @@ func (m *Machine) tellWorkers(t *metadata.Type, c *protocol.WorkerChanges) {
 	if n := len(c.Failed); n > 0 {
 		example := f.Label(uint32(c.Failed[0].Shard))
 		if worker, reason := f.Failure(uint32(c.Failed[0].Shard)); worker != "" { // an edit may have come first
-			example += fmt.Sprintf(" on %s (%s)", worker, reason)
+			example += fmt.Sprintf(" on %s (%s)", worker, workerapi.Redact(reason))
 		}
 		tell(NoteShardsFailed, Warn, n, "shard", "failed", example)
 	}
@@ -382,6 +383,7 @@ func (m *Machine) Workers(name sharding.TypeName) ([]fleet.Status, bool) {
 }
 
 // ShardFailure returns the worker on which a shard has failed last in this term and the reason, or two empty strings.
+// The reason may hold data: see workerapi.Redact.
 func (m *Machine) ShardFailure(name sharding.TypeName, shard sharding.ShardID) (worker sharding.NodeID, reason string) {
 	if f := m.rounds.fleets[name]; f != nil {
 		return f.Failure(uint32(shard))

@@ -2,11 +2,11 @@ package fleet
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -51,6 +51,7 @@ type health struct {
 
 	unhealthy bool             // as the log has it, or is about to
 	changedAt sharding.Instant // when that last changed
+	cause     string           // the reason when it became unhealthy in this term; the log has it only redacted
 }
 
 func (h *health) adopt(conditions protocol.Conditions, now sharding.Instant) {
@@ -80,7 +81,7 @@ func (h *health) noteFailure(now sharding.Instant, reason string, running int, o
 		h.penalty = 0
 	}
 	h.penalty = min(max(2*h.penalty, minPenalty), maxPenalty)
-	h.penaltyUntil, h.why = now.Add(h.penalty), fmt.Sprintf("shards keep failing on it, the last because: %s", reason)
+	h.penaltyUntil, h.why = now.Add(h.penalty), workerapi.ShardsKeepFailing+reason
 }
 
 // pardon ends the penalty for a shared fault, once the worker has shown that it can start shards again.
@@ -109,6 +110,7 @@ func (h *health) pending(now sharding.Instant, lease time.Duration) bool {
 // change returns the conditions for the log, which must be pending.
 func (h *health) change(now sharding.Instant, lease time.Duration, t sharding.TypeName) protocol.Conditions {
 	h.unhealthy, h.changedAt = !h.unhealthy, now
+	h.cause = h.reason(now)
 	if !h.unhealthy {
 		h.relapseUntil = now.Add(relapseWindow)
 		return nil
@@ -118,5 +120,6 @@ func (h *health) change(now sharding.Instant, lease time.Duration, t sharding.Ty
 	} else {
 		h.probation = 0
 	}
-	return protocol.Conditions{{Fault: protocol.FaultService, Type: t, Message: metadata.Clip(h.reason(now))}}
+	message := metadata.Clip(workerapi.Redact(h.cause))
+	return protocol.Conditions{{Fault: protocol.FaultService, Type: t, Message: message}}
 }

@@ -62,7 +62,7 @@ func (f *Fleet) takePreparations(now sharding.Instant, n uint32, s *session, c *
 		}
 		p.begin, f.pending.preparations = k < len(c.Prepared), true
 		if !p.begin {
-			f.failPreparation(now, g.Shard(), "its preparation failed: "+reasonOfFailure(c))
+			f.failPreparation(now, g.Shard(), workerapi.PreparationFailed+reasonOfFailure(c))
 			s.health.troubledAt = now
 		}
 	}
@@ -71,7 +71,7 @@ func (f *Fleet) takePreparations(now sharding.Instant, n uint32, s *session, c *
 // failPreparation aborts a move. That counts as a failure of the shard on its target.
 func (f *Fleet) failPreparation(now sharding.Instant, i uint32, why string) {
 	p := f.shards.preparations[i]
-	p.abort = why
+	p.abort = workerapi.Redact(why)
 	s := f.sessions[p.target]
 	next := f.recentFailure(now, i).next(now, s.member.Node, why)
 	next.preparing = true
@@ -104,7 +104,7 @@ func (f *Fleet) reviewPreparations(now sharding.Instant) {
 		case !t.MayAwaitTarget(i) || f.forbids(i, owner.Member):
 			p.begin = true
 		case late && isOptional(t.LastCause(i)) && !owner.Drains:
-			f.failPreparation(now, i, "its preparation took longer than worker.prepare_timeout")
+			f.failPreparation(now, i, workerapi.PreparationTimedOut)
 		case late:
 			p.begin = true
 		}

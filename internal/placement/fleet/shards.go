@@ -226,13 +226,13 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 		f.shards.told[i] = true
 	case state == protocol.Homed && t.Prepares(t.Owner(i)):
 		if now.Sub(since) > f.prepareTimeout() {
-			f.noteFailure(now, s, c, i, "its start took longer than worker.prepare_timeout")
+			f.noteFailure(now, s, c, i, workerapi.LoadingTimedOut)
 			f.setPreparing(i, true)
 			f.pending.decide(i, t.Epoch(i), shardTimedOut)
 		}
 	case now.Sub(max(since, f.shards.queued[i])) > f.timeout():
 		if state == protocol.Homed {
-			f.noteFailure(now, s, c, i, "its start took longer than worker.timeout")
+			f.noteFailure(now, s, c, i, workerapi.StartTimedOut)
 		}
 		f.pending.decide(i, t.Epoch(i), shardTimedOut)
 	}
@@ -265,7 +265,7 @@ func (f *Fleet) setPreparing(i uint32, preparing bool) {
 }
 
 func reasonOfFailure(c *workerapi.Call) string {
-	return cmp.Or(workerapi.Printable(c.Error), "the worker gave no reason")
+	return cmp.Or(workerapi.Printable(c.Error), workerapi.NoReason)
 }
 
 // recentFailure returns the last failure of a shard, unless that counts as sound again. An attempt may outlast
@@ -326,11 +326,12 @@ func (f *Fleet) FailedLatelyOn(now sharding.Instant, i uint32) []sharding.NodeID
 }
 
 // Failure returns the worker on which a shard has failed last in this term and the reason, or two empty strings.
+// The reason may hold data: see workerapi.Redact.
 func (f *Fleet) Failure(i uint32) (worker sharding.NodeID, reason string) {
 	last := f.shards.failures[i]
 	if int(i) < len(f.shards.deaths) {
 		if d := f.shards.deaths[i]; d != nil && d.count >= suspectAfter && d.at > last.at {
-			return d.worker.Node, fmt.Sprintf("%d workers in a row have died while they had it", d.count)
+			return d.worker.Node, fmt.Sprintf("%d%s", d.count, workerapi.WorkersDied)
 		}
 	}
 	return last.worker, last.reason

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/sharding"
@@ -16,7 +17,7 @@ type Status struct {
 	Forbidden            bool   // by the rule require
 	Drained              bool   // by an operator, who can undo that
 	Leaving              bool   // its process is ending, or has been replaced
-	Unhealthy            string // the reason, or ""
+	Unhealthy            string // the reason, or ""; see workerapi.Redact
 	Warning              string // what is wrong with its load, or that it is the spare, or ""
 	LastCallMS           int64  // how long ago
 	LeaseMS              int64
@@ -42,7 +43,7 @@ func (f *Fleet) Workers(now sharding.Instant) []Status {
 		w.Leaving = s.leaving || s.replaced || reg.Ends
 		w.Drained = w.State == workerapi.Draining && !w.Leaving && !t.Node(n).DrainsByRule
 		if len(reg.Conditions) > 0 {
-			w.Unhealthy = reg.Conditions[0].Message
+			w.Unhealthy = cmp.Or(s.health.cause, s.health.reason(now), reg.Conditions[0].Message)
 		}
 		f.describeShards(now, n, &w)
 		all = append(all, w)
