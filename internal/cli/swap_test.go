@@ -33,6 +33,9 @@ func TestSwapWaits(t *testing.T) {
 	worked := view(asked, spec.StrategyActive, nil)
 	worked.Worked = true
 	preparing := view(asked, spec.StrategyPreparing, nil)
+	preparing.Idle = true // the module must still load
+	idle := view(asked, spec.StrategyActive, nil)
+	idle.Idle = true
 	for _, tc := range []struct {
 		name  string
 		first spec.StrategyView
@@ -45,6 +48,8 @@ func TestSwapWaits(t *testing.T) {
 		{"active first", view(asked, spec.StrategyActive, nil), worked, "1m", 0,
 			"counter runs mine.wasm (sha256:000000000000…)\n"},
 		{"not asked", preparing, view(asked, spec.StrategyActive, nil), "700ms", 0,
+			"counter runs mine.wasm (sha256:000000000000…), which has not decided anything yet\n"},
+		{"nothing to decide", preparing, idle, "1h", 0,
 			"counter runs mine.wasm (sha256:000000000000…), which has not decided anything yet\n"},
 		{"its first call failed", preparing, view(asked, spec.StrategyActive, trap), "1m", 1,
 			"drover: mine.wasm (sha256:000000000000…) is active, and its first call failed: trap: unreachable\nhint: "},

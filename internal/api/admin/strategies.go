@@ -94,6 +94,7 @@ func strategyView(s swap.Status) spec.StrategyView {
 		Time:     spec.TimeView{Last: s.LastMicros, P99: s.P99Micros, Limit: uint64(s.Spec.Budget) * 1000},
 		Shadow:   shadowView(&s),
 		Worked:   s.Worked,
+		Idle:     s.Idle,
 		Drift:    driftView(s.Drift),
 		Config:   configView(s.Spec.Config),
 	}

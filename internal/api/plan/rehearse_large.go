@@ -33,6 +33,9 @@ func rehearseLarge(
 	allowed []finding.Name,
 ) (found []finding.Finding, err error) {
 	full.Elect()
+	if named := full.NamedType(t); named != nil && named.NumWanted() == 0 {
+		return rehearseWithoutNames(full, t, next, calls, allowed)
+	}
 	inputs := inputsOf(full, t)
 	if len(inputs) > maxRehearsedClasses {
 		slices.SortStableFunc(inputs[maxRehearsedClasses-1:], func(a, b Input) int {
@@ -55,6 +58,38 @@ func rehearseLarge(
 	return found, err
 }
 
+func errNoWorker(t sharding.TypeName) error {
+	return fmt.Errorf("type %s has no worker that may get shards", t)
+}
+
+// rehearseWithoutNames tries a strategy for a type that has no name to place, with one made-up name on each worker.
+// Only a failed call counts, because where such names go says nothing about the real ones.
+func rehearseWithoutNames(
+	full *model.Model, t sharding.TypeName, next protocol.StrategySpec, calls Strategies, allowed []finding.Name,
+) ([]finding.Finding, error) {
+	seen, workers := full.Machine.StrategyInput(t), full.Accepting(t)
+	if seen == nil || len(workers) == 0 {
+		return nil, errNoWorker(t)
+	}
+	in := pluginapi.Snapshot{
+		Type: seen.Type, Revision: seen.Revision, Now: seen.Now, Nodes: seen.Nodes, Stoppable: seen.Stoppable,
+	}
+	for _, w := range workers {
+		in.Candidates = append(in.Candidates, in.NodeIndex(string(w.Member.Node)))
+	}
+	slices.Sort(in.Candidates)
+	in.Candidates = slices.Compact(in.Candidates)
+	for _, n := range in.Candidates {
+		in.Owners = append(in.Owners, uint32(n))
+	}
+	found, err := callAtFullSize(calls, t, next, in, true)
+	if found.Name != finding.FailedCall || slices.Contains(allowed, found.Name) {
+		return nil, err
+	}
+	found.Detail += " (the type has no names to place, so these are made up)"
+	return []finding.Finding{found}, err
+}
+
 // rehearseInput plays the phases on a small copy of the cluster. Only a call at full size shows whether a strategy
 // fits its limits, so it makes one of each operation too.
 func rehearseInput(
@@ -68,7 +103,7 @@ func rehearseInput(
 	if full.Types[t].Workers {
 		noun = "worker"
 		if len(in.Candidates) == 0 || len(full.Accepting(t)) == 0 {
-			return nil, fmt.Errorf("type %s has no worker that may get shards", t)
+			return nil, errNoWorker(t)
 		}
 	}
 	if len(in.Candidates) == 0 {

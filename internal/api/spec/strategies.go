@@ -148,6 +148,8 @@ type StrategyView struct {
 	MemoryLimit uint64 `json:"memoryLimit,omitempty"`
 	// Worked says that it has given a decision since it came into force.
 	Worked bool `json:"worked"`
+	// Idle says that it has nothing to decide at present, for example because the type has no shards to place.
+	Idle bool `json:"idle,omitempty"`
 	// LastFailure is of it, or of the one that it is the substitute of; nil: none that the coordinator knows of.
 	LastFailure *FailureView `json:"lastFailure"`
 	// Previous is what a rollback goes back to; nil: nothing.

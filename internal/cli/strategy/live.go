@@ -179,10 +179,10 @@ unless the type has on_finding = "warn". A swap that takes shards out of the act
 names them, and needs --force.
 
 The swap is recorded before the coordinator has loaded the module. With --wait, the command returns
-after the strategy's first decision. It also succeeds if, at the timeout, the strategy is active but
-has not been called, for example because no shard has an owner or rebalancing is paused. It exits
-with code 1 if a call fails, the cluster reverts to the previous strategy, or the module is not
-ready in time.`,
+after the strategy's first decision, or once it is active and has nothing to decide, for example
+because the type has no names or rebalancing is paused. It also succeeds if, at the timeout, the
+strategy is active but has not been called. It exits with code 1 if a call fails, the cluster
+reverts to the previous strategy, or the module is not ready in time.`,
 		Example: "  drover strategy swap counter builtin:rendezvous\n  drover strategy swap counter mine.wasm " +
 			"--strategy-config '{\"threshold\":2}' --budget 50ms",
 		Args: command.Wants("TYPE", "[STRATEGY]"),
@@ -346,8 +346,8 @@ const swapPoll = 200 * time.Millisecond
 // askAgain puts the question that a strategy failed on to it once more.
 const askAgain = "drover strategy run FILE --input DATA_DIR --record failed, with the leader's data_dir"
 
-// waitWorked returns once the strategy that was asked for has given a decision, or the time is up and nobody has asked
-// it. Any other end is an error.
+// waitWorked returns once the strategy that was asked for has given a decision or has nothing to decide, or the time is
+// up and nobody has asked it. Any other end is an error.
 func waitWorked(ctx context.Context, c *client.Client, asked spec.StrategyView,
 	limit time.Duration) (spec.StrategyView, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -372,6 +372,8 @@ func waitWorked(ctx context.Context, c *client.Client, asked spec.StrategyView,
 				fmt.Sprintf("see why: %s. After max_failures consecutive failures it is rolled back automatically, "+
 					"unless shards could leave its Require; to roll back now: drover strategy rollback %s (in that "+
 					"case with --force)", askAgain, client.Printable(string(v.Type))))
+		case v.Idle && v.State == spec.StrategyActive:
+			return v, nil
 		}
 		select {
 		case <-ctx.Done():

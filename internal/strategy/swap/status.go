@@ -55,6 +55,8 @@ type Status struct {
 	ModuleFiled bool `cbor:"28,keyasint,omitempty"`
 	// RefusesRequire says that the type's standbys rule out a policy with a Require.
 	RefusesRequire bool `cbor:"29,keyasint,omitempty"`
+	// Idle says that the strategy has nothing to decide at present. An earlier release neither sets nor reads it.
+	Idle bool `cbor:"30,keyasint,omitempty"`
 }
 
 // FuelLimit returns the limit of a rebalance by the type's strategy or its shadow.
@@ -191,6 +193,7 @@ func (s *Service) serveStatus() ([]byte, error) {
 				Seq:       v.Seq,
 				Spec:      v.Spec,
 				Worked:    v.Worked,
+				Idle:      m.StrategyIdle(t),
 				ShadowSeq: v.Shadow.Seq,
 				Previous:  v.Previous,
 				Reverted:  v.Failed,
