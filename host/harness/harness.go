@@ -148,21 +148,21 @@ func SpreadsZones(t testing.TB, s *Strategy, c *Cluster, n, spread int) bool {
 }
 
 // Simulate plays the strategy on a copy of the cluster while nodes come and go; see lab.Simulate. It asserts that no
-// allocation or rebalance fails, because the fallback would hide that. What it cannot play ends the test.
+// call of the strategy fails, because the fallback would hide that. What it cannot play ends the test.
 func Simulate(t testing.TB, s *Strategy, c *Cluster, o lab.Options) *lab.Run {
 	t.Helper()
 	run := simulate(t, s, c, o)
-	if failed := run.Failed(); failed != nil {
-		t.Errorf("a call of %s has failed: %v\nIf that is expected, use harness.SimulateFailure.", s.Name(), failed)
+	if err := run.Err(); err != nil {
+		t.Errorf("a call of %s has failed: %v\nIf that is expected, use harness.SimulateFailure.", s.Name(), err)
 	}
 	return run
 }
 
-// SimulateFailure is like Simulate, but asserts that such a call fails. Run.Failed returns the first.
+// SimulateFailure is like Simulate, but asserts that a call fails. Run.Err describes it.
 func SimulateFailure(t testing.TB, s *Strategy, c *Cluster, o lab.Options) *lab.Run {
 	t.Helper()
 	run := simulate(t, s, c, o)
-	if run.Failed() == nil {
+	if run.Err() == nil {
 		t.Errorf("a call of %s was expected to fail, but none has", s.Name())
 	}
 	return run

@@ -314,6 +314,42 @@ func TestSimulateFailsTheTestIfACallFails(t *testing.T) {
 	assert.True(t, failed, "an expected failure that does not occur")
 }
 
+// brokenGoal fails its goal call while the cluster has so many nodes.
+type brokenGoal struct {
+	funcs
+	nodes int
+}
+
+func (b brokenGoal) Goal(in *pluginapi.Snapshot) (pluginapi.Goal, error) {
+	if len(in.Nodes) == b.nodes {
+		panic("no goal")
+	}
+	return pluginapi.Goal{}, nil
+}
+
+type brokenTerms struct{ funcs }
+
+func (brokenTerms) Terms(*pluginapi.Snapshot) (pluginapi.Terms, error) { panic("no terms") }
+
+func TestSimulateFailsTheTestIfAGoalOrTermsCallFails(t *testing.T) {
+	idle := funcs{rebalance: func(*pluginapi.Snapshot) (pluginapi.Plan, error) { return pluginapi.Plan{}, nil }}
+	join := lab.Options{Events: []lab.Event{{Round: 2, Kind: lab.Join, Node: "d"}}}
+	for name, c := range map[string]struct {
+		strategy pluginapi.Strategy
+		want     string
+	}{
+		"the first goal": {brokenGoal{idle, 3}, "no goal"},
+		"the last goal":  {brokenGoal{idle, 4}, "no goal"},
+		"terms":          {brokenTerms{idle}, "no terms"},
+	} {
+		s, cluster := harness.Native(t, name, c.strategy), harness.NewCluster(3, 12).Even()
+		text, failed := record(t, func(t testing.TB) { harness.Simulate(t, s, cluster, join) })
+		assert.True(t, failed, name)
+		assert.Contains(t, text, c.want, name)
+		harness.SimulateFailure(t, s, cluster, join)
+	}
+}
+
 // What it reports is data, the same each time, and is drawn from its JSON.
 func TestSimulateReportsData(t *testing.T) {
 	events := []lab.Event{{Round: 3, Kind: lab.Crash, Node: "b"}, {Round: 2, Kind: lab.Join, Node: "f"},

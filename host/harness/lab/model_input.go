@@ -28,7 +28,7 @@ func (p *modelRun) Call(ask coordinator.AskStrategy) (coordinator.StrategyAnswer
 		result := w.s.call(p.ctx, h, ask.Op, shown, ask.Shards, 0, ask.Op == pluginapi.OpAllocate || in.Seed%8 == 0)
 		reply.MostShards = h.MostShards()
 		a, reply.Homes, reply.Plan = answer(result, ask.Op, in, ask.Shards), result.Homes, result.Plan
-		rules := w.s.rules(p.ctx, h, in)
+		rules := w.rules(p.ctx, h, in)
 		if rules != nil && rules.Bind() {
 			reply.Terms = rules
 		}

@@ -1,8 +1,12 @@
 package lab
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -14,8 +18,32 @@ func Begin(s *Strategy, c *Cluster) (*Run, error) {
 	return &Run{Strategy: s.Name(), Start: c.shares(), Rounds: []Round{}, Cycles: []Cycle{}, End: c.Clone()}, nil
 }
 
-// Failed returns the first answer that was a failure; nil where there was none.
+// Failed returns the first allocation or rebalance that failed, or nil.
 func (r *Run) Failed() *Answer { return r.failed }
+
+// Err returns an error if any call of the strategy has failed, including those for its terms and its goal.
+func (r *Run) Err() error {
+	if r.failed != nil {
+		return errors.New(r.failed.String())
+	}
+	if r.termsErr != nil {
+		return fmt.Errorf("terms: %w", r.termsErr)
+	}
+	for _, round := range r.Rounds {
+		if round.Goal != nil && round.Goal.Error != "" {
+			return fmt.Errorf("goal in round %d: %s", round.Number, round.Goal.Error)
+		}
+	}
+	if r.Goal != nil && r.Goal.Error != "" {
+		return fmt.Errorf("goal after the last round: %s", r.Goal.Error)
+	}
+	for _, f := range r.Findings { // the judge asks for the goal in other rounds too
+		if f.Name == string(finding.FailedCall) {
+			return errors.New(f.Detail)
+		}
+	}
+	return nil
+}
 
 // Then lets another run follow, which began where this one has ended.
 func (r *Run) Then(next *Run) {
@@ -42,6 +70,7 @@ func (r *Run) Then(next *Run) {
 	if r.failed == nil {
 		r.failed, r.failedAt = next.failed, next.failedAt
 	}
+	r.termsErr = cmp.Or(r.termsErr, next.termsErr)
 	if next.tally != nil {
 		r.count(next.tally)
 	}

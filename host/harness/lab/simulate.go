@@ -207,6 +207,7 @@ type Run struct {
 	// failed is the first answer that was a failure, and about what.
 	failed   *Answer
 	failedAt *Cluster
+	termsErr error            // of the first call for terms that failed
 	visits   map[string]visit // by node
 	tally    *queueing.Tally  // what callers got; nil without a Service
 }

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -38,20 +39,27 @@ func (e *RequireError) Error() string {
 	return fmt.Sprintf("it gives shard %d to node %s, which %s forbids", e.Shard, e.Node, e.Rule)
 }
 
-// rules returns a strategy's terms as the coordinator takes them, or nil if the call fails.
-func (s *Strategy) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+// rules returns a strategy's terms as the coordinator takes them.
+func (s *Strategy) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot) (*scheduler.Terms, error) {
 	_, exempt := s.withoutRequire.Load(h)
 	if !exempt {
 		terms, err := h.Terms(ctx, in)
 		if err != nil {
-			return nil
+			return nil, err
 		}
 		if terms != nil && scheduler.TermsOf(terms.List).Bind() {
-			return scheduler.TermsOf(terms.List)
+			return scheduler.TermsOf(terms.List), nil
 		}
 		s.withoutRequire.Store(h, true)
 	}
-	return &scheduler.Terms{Status: protocol.RequireAbsent}
+	return &scheduler.Terms{Status: protocol.RequireAbsent}, nil
+}
+
+// rules returns the terms of a world's strategy. If the call fails, it notes that in the run and returns nil.
+func (w *world) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+	terms, err := w.s.rules(ctx, h, in)
+	w.run.termsErr = cmp.Or(w.run.termsErr, err)
+	return terms
 }
 
 // ReadTerms implements model.TermsReader. A strategy that cannot be loaded is reported by its first call.
@@ -62,7 +70,7 @@ func (p *modelRun) ReadTerms(ask coordinator.AskTerms) (coordinator.TermsAnswere
 	in.Type, in.Config = w.c.s.Type, w.c.s.Config
 	h, err := w.s.ready(p.ctx, way{w.s.by.Engine, string(in.Config)})
 	if err == nil {
-		reply.Terms = w.s.rules(p.ctx, h, &in)
+		reply.Terms = w.rules(p.ctx, h, &in)
 	}
 	return reply, p.ctx.Err()
 }
@@ -73,7 +81,7 @@ func (s *Strategy) obeysTerms(ctx context.Context, h *host.Strategy, in *plugina
 	if len(r.Plan.Moves)+len(r.Homes.Nodes) == 0 {
 		return nil
 	}
-	rules := s.rules(ctx, h, in)
+	rules, _ := s.rules(ctx, h, in)
 	if rules == nil { // only a timeout fails the terms of an input for which there is a decision
 		return nil
 	}

@@ -32,13 +32,16 @@ type vendorResult struct {
 func newStrategyVendorCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "vendor [DIR]",
-		Short: "Write Drover's packages into a Go strategy project",
+		Short: "Write Drover's packages into a strategy project",
 		Long: `Replace the directory drover/ of a Go project from "drover strategy new" with this release's strategy
 library. DIR is the project, by default the current directory. To update a project after an upgrade of
 Drover, run this command, followed by "go mod tidy".
 
 --harness adds the harness for Go tests, its modules in go.mod, and strategy_test.go unless that exists.
-The project then keeps the harness. Git ignores it, so make runs this command in a new clone.`,
+The project then keeps the harness. Git ignores it, so make runs this command in a new clone.
+
+Beside a project in another language, --harness writes the Go module gotest/, with the harness and a test
+of the built module. From then on, this command updates gotest/drover/.`,
 		Example:           "  drover strategy vendor my-strategy",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
@@ -46,8 +49,7 @@ The project then keeps the harness. Git ignores it, so make runs this command in
 	harness := cmd.Flags().Bool("harness", false, "also write the test harness, and a Go test that uses it")
 	asJSON := command.JSONFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		res := vendorResult{Dir: filepath.Join(filepath.Join(args...), "drover")}
-		err := res.write(*harness)
+		res, err := vendor(filepath.Join(args...), *harness)
 		if err != nil {
 			return err
 		}
@@ -70,6 +72,26 @@ The project then keeps the harness. Git ignores it, so make runs this command in
 	return cmd
 }
 
+// vendor writes the library of a Go project, or else the Go module beside a project in another language.
+func vendor(project string, addHarness bool) (vendorResult, error) {
+	res := vendorResult{Dir: filepath.Join(project, "drover")}
+	tests := filepath.Join(project, goTestDir)
+	switch {
+	case isVendored(res.Dir):
+	case isVendored(filepath.Join(tests, "drover")):
+		res.Dir = filepath.Join(tests, "drover")
+	case addHarness && !exists(filepath.Join(project, "go.mod")):
+		return vendorResult{Dir: filepath.Join(tests, "drover"), harness: true}, writeGoTests(project)
+	}
+	err := res.write(addHarness)
+	return res, err
+}
+
+func isVendored(dir string) bool {
+	mark, _ := os.ReadFile(filepath.Join(dir, ".gitignore")) // vendorResult.write reports an error
+	return strings.HasPrefix(string(mark), vendorMark)
+}
+
 // write replaces the directory. It swaps in a complete copy, because make would take a partial one for finished.
 func (r *vendorResult) write(addHarness bool) error {
 	mark, err := os.ReadFile(filepath.Join(r.Dir, ".gitignore"))
@@ -78,7 +100,8 @@ func (r *vendorResult) write(addHarness bool) error {
 	}
 	if !strings.HasPrefix(string(mark), vendorMark) {
 		return command.UsageError(fmt.Errorf("%s lacks the .gitignore of a generated strategy library", r.Dir),
-			"name a project from drover strategy new --lang go; in an older one, copy drover/ from a new one")
+			"name a project from drover strategy new --lang go, or add --harness for one in another language; "+
+				"in an older Go project, copy drover/ from a new one")
 	}
 	// Git keeps drover/go.mod, so its requirements tell even in a new clone whether the project has the harness.
 	required, _ := os.ReadFile(filepath.Join(r.Dir, "go.mod")) // a missing one is written again
@@ -89,6 +112,9 @@ func (r *vendorResult) write(addHarness bool) error {
 	}
 	project, err := language.Project("my-strategy", "drover")
 	if err == nil && addHarness {
+		if parent := filepath.Dir(r.Dir); isGoTestDir(parent) {
+			project["strategy_test.go"] = moduleTest(filepath.Join(parent, ".."))
+		}
 		err = addGoTest(filepath.Dir(r.Dir), project)
 	}
 	if err != nil {
