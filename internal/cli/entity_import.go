@@ -32,7 +32,7 @@ func newImportCommand() *cobra.Command {
 Missing entities are created, and equal ones are skipped, so repeating an import resumes it. An entity
 with a different state is a conflict, unless the line has its present etag. So is a deleted entity
 whose line has an etag. Conflicts and bad lines are listed, the other lines are imported, and the
-exit code is 1.
+exit code is 1. The missing end of an export that was cut off counts as a bad line.
 
 An entry of a collection has the line {"id":ID,"collection":NAME,"key":KEY,"value":VALUE}, after that
 of its entity's state, and follows the same rules. An import deletes no entry.
@@ -110,7 +110,7 @@ type fileImport struct {
 
 	batch      []byte
 	numbers    []int           // in the file, of the lines of batch
-	unreadable []spec.LineView // lines among them that are not text
+	unreadable []spec.LineView // lines among them that are not text, or are missing
 	repeats    repeats
 
 	// The node skips the entries of an entity whose state it has not imported, but knows only one batch.
@@ -135,14 +135,17 @@ func (im *fileImport) add(line savedtext.Line) {
 }
 
 func (im *fileImport) run(ctx context.Context, in io.Reader) error {
+	var ends export.Ends
+	last := 0
 	for line, err := range savedtext.Lines(in, export.MaxLine) {
 		if err != nil {
 			return command.WithHint(err, "check the file, then run the same command again")
 		}
+		last = line.Number
 		if line.Err != nil {
-			failure := spec.ChangeView{Outcome: string(keeper.Rejected), Detail: line.Err.Error()}
-			im.unreadable = append(im.unreadable, spec.LineView{Line: line.Number, ChangeView: failure})
+			im.reject(line.Number, line.Err)
 		} else {
+			line.Text = ends.Take(line.Number, line.Text) // the node would take a batch for an export that is cut off
 			im.add(line)
 		}
 		if len(im.numbers)+len(im.unreadable) < spec.MaxImportFailures && len(im.batch) < importBytes {
@@ -159,7 +162,16 @@ func (im *fileImport) run(ctx context.Context, in io.Reader) error {
 			return command.WithHint(fmt.Errorf("the first %d lines are all rejected", im.lines()), hint)
 		}
 	}
+	if cut := ends.Err(); cut != nil {
+		im.reject(last+1, cut)
+	}
 	return im.send(ctx)
+}
+
+// reject notes a line that is not sent, because it is not text or is missing.
+func (im *fileImport) reject(number int, cause error) {
+	failure := spec.ChangeView{Outcome: string(keeper.Rejected), Detail: cause.Error()}
+	im.unreadable = append(im.unreadable, spec.LineView{Line: number, ChangeView: failure})
 }
 
 func (im *fileImport) send(ctx context.Context) error {

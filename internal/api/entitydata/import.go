@@ -24,11 +24,20 @@ func (s Service) Import(ctx context.Context, r spec.ImportRequest, from io.Reade
 	}
 	im := &importer{Service: s, request: r, ids: map[string]bool{}, failed: map[string]bool{}}
 	im.view.Failures = []spec.LineView{}
+	var ends export.Ends
+	last := 0
 	for line, err := range savedtext.Lines(from, export.MaxLine) {
 		if err != nil {
 			return im.view, unreadBody(line.Number, err)
 		}
+		line.Text = ends.Take(line.Number, line.Text)
+		last = line.Number
 		if err := im.add(ctx, line); err != nil {
+			return im.view, err
+		}
+	}
+	if cut := ends.Err(); cut != nil { // the missing line is rejected like a bad one
+		if err := im.add(ctx, savedtext.Line{Number: last + 1, Err: cut}); err != nil {
 			return im.view, err
 		}
 	}

@@ -77,7 +77,7 @@ func Write(to io.Writer, from io.Reader, o Options) error {
 	if err != nil {
 		return err
 	}
-	x := &exporter{Options: o, to: to, reading: map[sharding.ShardID]*entity{}}
+	x := &exporter{Options: o, to: endMarker{to: to}, reading: map[sharding.ShardID]*entity{}}
 	x.WrittenBy = contract.ShortDigest(o.WrittenBy)
 	x.histories = builtin.Service(contract.KindHTTP, 0).NewKeeper().(keeper.Exporter)
 	if slices.Contains(r.Omitted, o.Type) {
@@ -101,7 +101,10 @@ func Write(to io.Writer, from io.Reader, o Options) error {
 			Hint: "check the name with drover entity history, and the prefix",
 		}
 	}
-	if err := x.flush(); err != nil || !o.Summary {
+	if err := x.flush(); err != nil {
+		return err
+	}
+	if err := x.to.end(); err != nil || !o.Summary {
 		return err
 	}
 	_, err = to.Write(x.left.line())
@@ -110,7 +113,7 @@ func Write(to io.Writer, from io.Reader, o Options) error {
 
 type exporter struct {
 	Options
-	to      io.Writer
+	to      endMarker
 	service bool // the states are JSON, so a line needs no stored bytes
 	offline bool // no node converts, so events cannot be replayed
 	foreign bool // and this program lacks the kind
@@ -377,6 +380,5 @@ func (x *exporter) flush() (err error) {
 		x.text = appendLine(x.text, l.id, row, present, before, l.parts, x.service)
 	}
 	x.lines, x.batch, x.bytes = x.lines[:0], x.batch[:0], 0
-	_, err = x.to.Write(x.text)
-	return err
+	return x.to.write(x.text)
 }
