@@ -19,7 +19,7 @@ type Change struct {
 	Version int             `json:"version,omitempty"`
 	State   json.RawMessage `json:"state,omitempty"`
 	Log     []ChangeEntry   `json:"log,omitempty"` // since the last delivery, if the feed has log = true
-	Gap     uint64          `json:"gap,omitempty"` // the entries before Log that were trimmed undelivered
+	Gap     uint64          `json:"gap,omitempty"` // the entries before Log that were trimmed or skipped
 
 	// Of an entry of a collection.
 	Collection string          `json:"collection,omitempty"`

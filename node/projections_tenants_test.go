@@ -115,6 +115,11 @@ func TestOperatorRetriesAndSkipsChanges(t *testing.T) {
 		require.NoError(t, b.write("bad1", boardWrite{N: 2, Cards: 1}))
 		b.check()
 		assert.Len(t, b.present("")[2].Log, 1, "the skipped log entry is not sent again")
+		assert.EqualValues(t, 1, b.present("")[2].Gap, "the receiver learns of it")
+
+		require.NoError(t, b.write("bad1", boardWrite{N: 3, Cards: 1}))
+		b.check()
+		assert.Zero(t, b.present("")[2].Gap, "only once")
 	})
 }
 

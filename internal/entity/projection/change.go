@@ -43,6 +43,7 @@ type change struct {
 	*mark
 	json []byte        // nil: there is nothing to deliver
 	rows []journal.Row // to write after the delivery
+	skip []byte        // the value for sectionCursors if an operator drops it; nil if that passes over no entry
 	more bool          // its log has further entries
 	left bool          // it was skipped, because its entity had left in a split
 }
@@ -196,28 +197,54 @@ func (p *part) readEvents(ctx context.Context, id string, meta []byte) (events [
 	return events, err
 }
 
-// appendLog appends a page of the entries after the last delivered one. A resync starts again with the first.
+// logProgress is the value of a row in sectionCursors. The two positions differ only after a skip, and until the next
+// delivery has told the receiver of the gap.
+type logProgress struct {
+	passed    uint64 // the last entry that was delivered or skipped
+	delivered uint64 // the last one that the receiver has, or has been told to lack
+}
+
+// logProgressIn returns the zero value for the row of an earlier resync, which starts again with the first entry.
+func logProgressIn(value []byte, feed *Definition) (p logProgress) {
+	rest, current := bytes.CutPrefix(value, binary.BigEndian.AppendUint64(nil, feed.Since))
+	passed, n := binary.Uvarint(rest)
+	if !current || n <= 0 {
+		return p
+	}
+	skipped, _ := binary.Uvarint(rest[n:]) // 0 if it is absent
+	return logProgress{passed: passed, delivered: passed - min(skipped, passed)}
+}
+
+// encode puts the number of skipped entries last, where earlier releases ignore it.
+func (p logProgress) encode(feed *Definition) []byte {
+	value := binary.AppendUvarint(binary.BigEndian.AppendUint64(nil, feed.Since), p.passed)
+	if p.delivered < p.passed {
+		value = binary.AppendUvarint(value, p.passed-p.delivered)
+	}
+	return value
+}
+
+// appendLog appends a page of the entries after the last delivered or skipped one, and the gap before them.
 func (p *part) appendLog(ctx context.Context, b []byte, c *change) ([]byte, error) {
 	key := rowKey(p.feed.Number, sectionCursors, nil, c.id, "")
-	since := binary.BigEndian.AppendUint64(nil, p.feed.Since)
 	values, err := lookUp(ctx, p.log, "", string(key))
 	if err != nil {
 		return nil, err
 	}
-	q := keeper.LogQuery{WithMarks: true}
-	if position, ok := bytes.CutPrefix(values[string(key)], since); ok {
-		q.After, _ = binary.Uvarint(position)
-	}
+	progress := logProgressIn(values[string(key)], p.feed)
+	q := keeper.LogQuery{WithMarks: true, After: progress.passed}
 	page, err := p.backlog.shard.owner.ReadLog(ctx, p.log, c.id, q)
 	if refusal, ok := errors.AsType[*sharding.EntityError](err); ok && refusal.Code == keeper.CodeNoLog {
 		return b, nil
-	} else if err != nil || page.Last <= q.After {
+	} else if err != nil || page.Last <= progress.delivered || page.Last < q.After {
 		return b, err
 	}
-	c.more = page.End().Position < page.Last
-	c.rows = []journal.Row{{Key: key, Value: binary.AppendUvarint(since, page.End().Position)}}
-	if page.Start() > q.After {
-		b = fmt.Appendf(b, `,"gap":%d`, page.Start()-q.After)
+	end := page.End().Position
+	c.more = end < page.Last
+	c.rows = []journal.Row{{Key: key, Value: logProgress{passed: end, delivered: end}.encode(p.feed)}}
+	c.skip = logProgress{passed: end, delivered: progress.delivered}.encode(p.feed)
+	if page.Start() > progress.delivered {
+		b = fmt.Appendf(b, `,"gap":%d`, page.Start()-progress.delivered)
 	}
 	b = append(b, `,"log":[`...)
 	for i, e := range page.Entries {

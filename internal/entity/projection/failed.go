@@ -204,8 +204,8 @@ func (f *sender) setAside(ctx context.Context, b *batch, p *part, err error) {
 		err = p.unreadable[0].err
 	case err == nil || !receiverUp:
 		return
-	case len(p.changes[0].rows) > 0:
-		c.Cursor, c.More = p.changes[0].rows[0].Value, p.changes[0].more
+	case p.changes[0].skip != nil:
+		c.Cursor, c.More = p.changes[0].skip, p.changes[0].more
 	}
 	c.Error = strings.ToValidUTF8(fmt.Sprintf("%.400s", err), "\uFFFD")
 	err = p.backlog.update(ctx, []item{m.item}, func(u *update) error {

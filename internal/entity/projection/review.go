@@ -19,7 +19,7 @@ type Action string
 const (
 	List  Action = "list"
 	Retry Action = "retry" // queues them like new changes
-	Skip  Action = "skip"  // drops them, with the log entries that they had
+	Skip  Action = "skip"  // drops them, with their log entries, which the next change reports as a gap
 )
 
 // MaxReviewed bounds Review.Limit.

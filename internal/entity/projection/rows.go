@@ -31,7 +31,7 @@ const (
 	sectionOversize = 'u'               // an item that exceeds the limits of the index, with the reason
 	sectionMarks    = split.FeedMark    // The name is the collection, 0 and the key; the value is a time in ms.
 	sectionFailed   = split.FeedFailure // named like a mark; a FailedChange
-	sectionCursors  = split.FeedCursor  // how much of an entity's log is delivered: Definition.Since and a position
+	sectionCursors  = split.FeedCursor  // how much of an entity's log is delivered: Definition.Since and a logProgress
 
 	sectionBytes = len(split.ProjectionPrefix) + 8 + 1
 )
