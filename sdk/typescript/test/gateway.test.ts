@@ -197,6 +197,18 @@ test("a failed retry does not settle a lost ask", async (t) => {
   await assert.rejects(chat.ask("say"), { name: "UnknownOutcomeError" });
 });
 
+test("the text of a trap goes to onError, and not to the page", async (t) => {
+  const onError = t.mock.fn();
+  const { node, post, chat } = await start(t, { onError });
+  const text = "the turn has failed: trap: private";
+  node.answers(problem(422, "entity-error", { detail: text }), (response) =>
+    response.write(`event: refused\ndata: ${JSON.stringify({ code: "", text })}\n\n`),
+  );
+  assert.doesNotMatch(await (await post(ASK)).text(), /private/);
+  await assert.rejects(chat.watch("title").next(), { message: /see the gateway's log/ });
+  assert.equal(onError.mock.calls.filter((call) => /private/.test(String(call.arguments[0]))).length, 2);
+});
+
 test("an error of the login is not taken for the entity's answer", async (t) => {
   const onError = t.mock.fn();
   const authorize = () => Promise.reject(new browser.RefusedError("locked", "private"));
