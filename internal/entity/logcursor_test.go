@@ -46,6 +46,10 @@ func TestCursorBelongsToOneHistory(t *testing.T) {
 		"shorter":                {[]int{3}, restored, nil, true},
 		"equal values":           {[]int{3}, restored, []int{3, 4}, true},
 		"trim undone":            {[]int{3, -3}, restored, []int{3, 4}, true},
+		"grown and trimmed":      {[]int{3}, restored, []int{3, 4, -3}, true},
+		"trimmed twice":          {[]int{3}, restored, []int{-1, 3, 4, -3}, true},
+		"both trimmed":           {[]int{3, -3}, restored, []int{3, 4, -3}, true},
+		"trimmed after a trim":   {[]int{-1, 3, -3}, same, []int{4}, false},
 		"lost":                   {nil, lost, []int{1, 2, 3}, true},
 		"lost and trimmed":       {nil, lost, []int{1, 2, 3, -2}, true},
 	} {

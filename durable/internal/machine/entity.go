@@ -71,6 +71,8 @@ type extras struct {
 	collections collections
 	deltas      rows.DeltaChain // of the state
 	foldAt      int64           // when those are next folded, in ns since 1970; 0: there are none
+	sweptMark   sweptMark       // see log_swept.go
+	checksums   checksums       // of the entries that were appended since the first sweep
 }
 
 // To keep idle entities small, those without extras or events share empty ones. These are never changed: whatever adds

@@ -146,7 +146,7 @@ func (e *entity) finish(in *sharding.Incoming, before *baseline, out *rows.Outpu
 	e.finishEntries(in.Payload == nil, out)
 	e.reportChanges(before, in.Payload == nil, out)
 	e.writeDelta(before.deltaBase, out)
-	e.log.sweep(&e.meta, out)
+	e.sweepLog(out)
 	if len(out.Rows) > 0 {
 		if e.remote != nil {
 			e.markBatches(out)

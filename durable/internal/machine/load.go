@@ -214,13 +214,14 @@ type storedMeta struct {
 	AbsentUntil int64              `cbor:"19,keyasint,omitempty"`
 	Imported    uint64             `cbor:"20,keyasint,omitempty"`
 	Purged      uint64             `cbor:"21,keyasint,omitempty"` // 0 or 1
+	SweptMark   sweptMark          `cbor:"22,keyasint,omitempty"` // the last key that rows.AppendField can write
 }
 
 // metaRow writes what rows.Put would for a storedMeta.
 func (e *entity) metaRow() sharding.Row {
 	r := e.meta.Row()
 	l := e.history.Lineage()
-	if l == (history.Lineage{}) && e.foldAt == 0 {
+	if l == (history.Lineage{}) && e.foldAt == 0 && e.sweptMark == 0 {
 		return r
 	}
 	r.Value = rows.AppendField(r.Value, 12, uint64(max(l.Written, 0)))
@@ -238,6 +239,7 @@ func (e *entity) metaRow() sharding.Row {
 	if l.Purged {
 		r.Value = rows.AppendField(r.Value, 21, 1)
 	}
+	r.Value = rows.AppendField(r.Value, 22, uint64(e.sweptMark))
 	return r
 }
 
@@ -248,7 +250,10 @@ func (e *entity) decodeMeta(value []byte) error {
 	if m.FoldAt != 0 {
 		e.ensureExtras().foldAt = m.FoldAt
 	}
-	if m != (storedMeta{Meta: m.Meta, FoldAt: m.FoldAt}) {
+	if m.SweptMark != 0 {
+		e.ensureExtras().sweptMark = m.SweptMark
+	}
+	if m != (storedMeta{Meta: m.Meta, FoldAt: m.FoldAt, SweptMark: m.SweptMark}) {
 		e.history.LoadLineage(history.Lineage{
 			Written: m.Written, Release: unique.Make(m.Release).Value(), Imported: m.Imported, Purged: m.Purged != 0,
 			Unsaved: m.Unsaved, Revision: m.Revision, Origin: m.Origin, Edited: m.Edited, AbsentUntil: m.AbsentUntil,

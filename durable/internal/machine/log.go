@@ -158,7 +158,11 @@ func eventRows(stored keeper.Reader, from uint64, limit int) ([]sharding.Row, er
 	}), err
 }
 
-func (e *entity) logReader() logReader { return e.log.reader(e.host, e.kind, &e.meta) }
+func (e *entity) logReader() logReader {
+	l := e.log.reader(e.host, e.kind, &e.meta)
+	l.swept = e.sweptMark
+	return l
+}
 
 // nextPosition returns the position of the next entry.
 func (e *entity) nextPosition() uint64 { return e.meta.LastEvent + 1 }
@@ -250,10 +254,11 @@ type logReader struct {
 	entryBits byte
 	// The positions of the latest entry that was trimmed, that the log no longer shows, and that exists.
 	trimmed, hidden, last uint64
+	swept                 sweptMark
 }
 
 func (l *entityLog) reader(stored keeper.Reader, k *program.Kind, m *rows.Meta) logReader {
-	return logReader{stored, k, m.Created, l.entryBits, m.Trimmed, l.hidden(k, m), m.LastEvent}
+	return logReader{stored, k, m.Created, l.entryBits, m.Trimmed, l.hidden(k, m), m.LastEvent, 0}
 }
 
 // fillPage reads the entries of a query, in chunks whose size in memory is bounded.
@@ -293,7 +298,7 @@ func (l logReader) fillPage(p *keeper.LogPage, q keeper.LogQuery) error {
 			}
 			p.Entries = append(p.Entries, entry)
 			if q.WithMarks {
-				p.Marks = append(p.Marks, l.markOf(r.Value))
+				p.Marks = append(p.Marks, l.markOf(entryChecksum(r.Value)))
 			}
 		}
 	}
@@ -333,14 +338,10 @@ func consecutive(found []sharding.Row, from uint64) []sharding.Row {
 	return found
 }
 
-// markOf returns the mark of an entry's row, or with nil that of a trimmed entry.
-func (l logReader) markOf(row []byte) keeper.LogMark {
+// markOf returns the mark of an entry with a checksum, which is 0 if that is not known.
+func (l logReader) markOf(entry uint32) keeper.LogMark {
 	var born [8]byte
 	binary.BigEndian.PutUint64(born[:], uint64(l.created))
-	var entry uint32
-	if row != nil {
-		entry = max(uint32(xxhash.Sum64(row)), 1)
-	}
 	return keeper.NewLogMark(uint32(xxhash.Sum64(born[:])), entry)
 }
 
@@ -350,13 +351,13 @@ func (l logReader) markAt(position uint64) (keeper.LogMark, error) {
 	case position == 0:
 		return 0, nil
 	case position <= l.trimmed:
-		return l.markOf(nil), nil
+		return l.markOf(l.swept.checksumAt(position)), nil
 	}
 	rows, err := l.rows(position, 1, false)
 	if err != nil {
 		return 0, err
 	}
-	return l.markOf(rows[0].Value), nil
+	return l.markOf(entryChecksum(rows[0].Value)), nil
 }
 
 // readPage fills a page, unless the query belongs to another history.
@@ -369,7 +370,8 @@ func (l logReader) readPage(p *keeper.LogPage, q keeper.LogQuery) (err error) {
 			return err
 		}
 	}
-	p.Replaced = !q.Mark.Matches(now)
+	knewNoChecksum := q.After <= l.trimmed && q.Mark == l.markOf(0) // it was issued before the sweep, or by v0.10.0
+	p.Replaced = !q.Mark.Matches(now) && !knewNoChecksum
 	if p.Replaced {
 		return nil
 	}

@@ -43,10 +43,11 @@ func TestMetaRowHasTheLineage(t *testing.T) {
 		{Unsaved: 1 << 63, Revision: 7, Origin: 9, Edited: 11, AbsentUntil: 13, Imported: 15, Purged: true},
 	} {
 		e := &entity{meta: rows.Meta{Now: 7, StrictMerge: 1}, extras: &extras{foldAt: l.Written}}
+		e.sweptMark = sweptMark(l.Origin)
 		e.history.LoadLineage(l)
 		want := storedMeta{
 			e.meta, l.Written, l.Release, l.Unsaved, l.Revision, l.Origin, e.foldAt, l.Edited, l.AbsentUntil,
-			l.Imported, map[bool]uint64{true: 1}[l.Purged],
+			l.Imported, map[bool]uint64{true: 1}[l.Purged], e.sweptMark,
 		}
 		require.Equal(t, rows.Encode(want), e.metaRow().Value)
 		var older rows.Meta // as earlier releases read it

@@ -11,14 +11,16 @@ import (
 // nothing has to record that, or how, the history was replaced.
 
 // LogMark identifies the history of a log up to a position. Its upper half is a checksum of the entity's creation time,
-// and its lower half one of the entry, or 0 if that was trimmed. The zero value is unknown, and matches any history.
+// and its lower half one of the entry, or 0 if that is no longer known. The zero value is unknown, and matches
+// any history.
 type LogMark uint64
 
-// NewLogMark combines two checksums. entry is 0 if the entry was trimmed.
+// NewLogMark combines two checksums. entry may be 0 if the entry was trimmed.
 func NewLogMark(created, entry uint32) LogMark { return LogMark(max(created, 1))<<32 | LogMark(entry) }
 
-// Matches reports whether a reader's mark belongs to the history in which its position now has another. A trimmed entry
-// cannot be compared, but the reader then misses nothing that is still kept. A trimmed entry never comes back.
+// Matches reports whether a reader's mark belongs to the history in which its position now has another. An entry before
+// the last trimmed one cannot be compared, but the reader then learns that it has missed entries. A trimmed entry
+// never comes back.
 func (m LogMark) Matches(now LogMark) bool {
 	return m == 0 || m == now || uint32(now) == 0 && m>>32 == now>>32
 }
