@@ -334,8 +334,11 @@ func tellBackup(to io.Writer, asJSON bool, path, verdict string, s backup.Summar
 			row("  type", fmt.Sprintf("%s, %s: %d paused, %d pinned", l.Name, command.Counted(l.Names, "name"),
 				l.Paused, l.Pinned))
 		}
-		if s.Salvaged {
-			row("  salvaged", "it lacks any names of shards: sync them, or restore them from a backup with --type")
+		for _, p := range s.Pins {
+			row("  pinned", fmt.Sprintf("%s of %s", command.Counted(len(p.All), "shard"), p.Type))
+		}
+		if s.Salvaged && !s.HasLog {
+			row("  salvaged", "without a Raft log, so it lacks any names of shards, rules and settings")
 		}
 		for _, name := range slices.Sorted(maps.Keys(r.Settings)) {
 			row("  setting", fmt.Sprintf("%s = %q", name, r.Settings[name]))

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -15,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
@@ -23,6 +23,8 @@ import (
 
 const nameDataDirs = "name the data_dir of each node of the cluster once, or a copy that was made after it had stopped"
 
+const addMissingStores = "add what is missing with --from; if it is permanently lost, add --accept-data-loss"
+
 func newSalvageCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "salvage DIR|FILE --from DATA_DIR [--from DATA_DIR]...",
@@ -30,9 +32,10 @@ func newSalvageCommand() *cobra.Command {
 		Long: `Build a backup from the data directories of stopped nodes. Use this when a majority of the voters
 have lost the replicated log.
 
-The backup contains the newest replica of each shard with persistence = "embedded". The command
-changes no data in the directories, and lists the nodes whose directories are missing. Use
-"drover cluster restore" to load the backup into a new cluster.`,
+The backup contains the newest replica of each shard with persistence = "embedded", and the names,
+rules, pins, settings and swapped strategies of the newest Raft log. The command changes no data in
+the directories, and lists the nodes whose stores are missing. Use "drover cluster restore" to load
+the backup into a new cluster.`,
 		Example: "  drover cluster salvage state.backup --from data-a --from data-b --from data-c",
 		Args:    command.Wants("DIR|FILE"),
 	}
@@ -61,10 +64,12 @@ changes no data in the directories, and lists the nodes whose directories are mi
 		if err != nil {
 			return command.WithHint(err, nameDataDirs)
 		}
-		s, err := backup.NewSalvage(stores)
+		dataDirs := dataDirsOf(*from)
+		s, err := backup.NewSalvage(stores, readStoppedLogs(dataDirs)...)
 		if err != nil {
 			return command.WithHint(err, nameDataDirs)
 		}
+		s.UseLog(config.Default().Sharding.LeaseTTL, modulesIn(dataDirs))
 		warnOfDiverged(cmd.ErrOrStderr(), stores)
 		if err := judgeLoss(cmd.ErrOrStderr(), s, *accept); err != nil {
 			return err
@@ -89,25 +94,6 @@ changes no data in the directories, and lists the nodes whose directories are mi
 	return cmd
 }
 
-// openStopped gives the stores that it has opened, also with an error.
-func openStopped(dirs []string) (stores []*pebblestore.Stopped, _ error) {
-	for _, dir := range dirs {
-		dir = filepath.Clean(dir)
-		if _, err := os.Stat(filepath.Join(dir, pebblestore.DirName)); err == nil {
-			dir = filepath.Join(dir, pebblestore.DirName)
-		}
-		if slices.ContainsFunc(stores, func(s *pebblestore.Stopped) bool { return s.Dir == dir }) {
-			continue
-		}
-		store, err := pebblestore.OpenStopped(dir)
-		if err != nil {
-			return stores, err
-		}
-		stores = append(stores, store)
-	}
-	return stores, nil
-}
-
 // warnOfDiverged names the stores that the nodes have set aside, and that are not among the given ones.
 func warnOfDiverged(stderr io.Writer, stores []*pebblestore.Stopped) {
 	for _, store := range stores {
@@ -120,6 +106,9 @@ func warnOfDiverged(stderr io.Writer, stores []*pebblestore.Stopped) {
 
 // judgeLoss says what a backup may lack, and refuses to go on unless that is accepted.
 func judgeLoss(stderr io.Writer, s *backup.Salvage, accepted bool) error {
+	for _, warning := range s.Warnings {
+		fmt.Fprintln(stderr, "drover: warning:", warning)
+	}
 	for _, t := range s.Retired() {
 		fmt.Fprintf(stderr, "drover: warning: type %s is left out: no node.toml had it any more\n", t)
 	}
@@ -128,6 +117,13 @@ func judgeLoss(stderr io.Writer, s *backup.Salvage, accepted bool) error {
 			"the cluster went back: %d; shards from the others, without the writes that it lost: %d", diverged, others)
 		if !accepted {
 			return command.WithHint(errors.New(loss), "salvage each history by itself, or add --accept-data-loss")
+		}
+		fmt.Fprintln(stderr, "drover: warning:", loss)
+	}
+	if types := s.Storeless(); len(types) > 0 {
+		loss := fmt.Sprintf("the Raft log has the embedded types %s, but no store has their state", types)
+		if !accepted {
+			return command.WithHint(errors.New(loss), addMissingStores)
 		}
 		fmt.Fprintln(stderr, "drover: warning:", loss)
 	}
@@ -141,8 +137,7 @@ func judgeLoss(stderr io.Writer, s *backup.Salvage, accepted bool) error {
 		}
 	}
 	if !accepted {
-		return command.WithHint(errors.New(loss),
-			"add what is missing with --from; if it is permanently lost, add --accept-data-loss")
+		return command.WithHint(errors.New(loss), addMissingStores)
 	}
 	fmt.Fprintln(stderr, "drover: warning:", loss)
 	return nil

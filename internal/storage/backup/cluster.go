@@ -29,6 +29,8 @@ type Cluster interface {
 	Names(ctx context.Context) (map[sharding.TypeName][]Name, error)
 	// PutNames returns once the log has the names of a page, and their pins.
 	PutNames(ctx context.Context, p NamesPage) error
+	// PutPins returns once the log has the pins of a page that fit the cluster.
+	PutPins(ctx context.Context, p PinsPage) error
 	// Home gives the record of a shard. It has a shard placed that has no home.
 	Home(p journal.Place) protocol.ShardRecord
 	// Ask brings a request to the Owner of a node.
@@ -61,6 +63,7 @@ type Survey struct {
 	Strategies []Strategy `cbor:"16,keyasint,omitempty"`
 	// Lists have no names.
 	Lists []List `cbor:"17,keyasint,omitempty"`
+	Pins  []Pins `cbor:"18,keyasint,omitempty"`
 
 	separate []sharding.TypeName // for Head.Separate
 	// now is the time of the Clock when the survey was made, in ms since 1970.

@@ -88,6 +88,10 @@ type Head struct {
 	Salvaged bool `cbor:"17,keyasint,omitempty"`
 	// Lists are those of the named types, which are not among Types.
 	Lists []List `cbor:"18,keyasint,omitempty"`
+	// Pins are those of numbered shards. An older release ignores them.
+	Pins []Pins `cbor:"19,keyasint,omitempty"`
+	// HasLog is set if a salvage has found a Raft log, and so has names, settings and strategies.
+	HasLog bool `cbor:"20,keyasint,omitempty"`
 }
 
 // minVersion returns the cluster version that a restore needs, so that no rollback meets rows that it cannot read.

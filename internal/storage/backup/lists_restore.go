@@ -7,7 +7,6 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
-	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/coordinator"
@@ -88,15 +87,10 @@ func (s *Service) servePutNames(ctx context.Context, _ transport.Peer, p NamesPa
 	if err == nil && len(edit.Put) > 0 {
 		err = s.raft.Commit(ctx, coordinator.EditNames{Body: edit})
 	}
-	for i := 0; err == nil && i < len(pins); i++ {
-		err = s.raft.Commit(ctx, pins[i])
-		if rpc.HasKind(err, problem.Conflict) || rpc.HasKind(err, problem.UnknownShard) {
-			s.log.Warn("a pin of the backup is not restored", "type", p.Type, "name", pins[i].Name,
-				"cause", problem.Detail(err), "hint", "drover shard pin")
-			err = nil
-		}
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	return nil, s.commitPins(ctx, pins)
 }
 
 // plan returns what the cluster still lacks of a page.

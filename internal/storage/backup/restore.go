@@ -52,6 +52,9 @@ func (r *restore) run(ctx context.Context) error {
 		if err == nil {
 			err = r.fillLists(ctx)
 		}
+		if err == nil {
+			err = r.fillPins(ctx)
+		}
 		if rpc.HasKind(err, problem.Conflict) {
 			err = cmp.Or(r.checkOvertaken(ctx, at), err)
 		}
@@ -71,9 +74,10 @@ type restore struct {
 	types   []Type              // those to restore, as the cluster has them
 	lists   []List              // those to restore, as the backup has them
 	id      protocol.Restore    // zero until it has begun
+	version uint8               // of the cluster
 	held    bool                // see NeedsHold
 	// applyStrategies may be nil.
-	applyStrategies func(context.Context, *Head, []sharding.TypeName) error
+	applyStrategies func(context.Context, *Head, []sharding.TypeName, Survey) error
 }
 
 // begin refuses a cluster that does not fit, and says how far the restore has come.
@@ -82,6 +86,7 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	if err != nil {
 		return at, err
 	}
+	r.version = v.Version
 	if r.types, err = r.choose(ctx, v, only); err != nil {
 		return at, err
 	}
@@ -122,7 +127,7 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 		}
 	}
 	if r.applyStrategies != nil {
-		if err := r.applyStrategies(ctx, &r.file.Head, only); err != nil {
+		if err := r.applyStrategies(ctx, &r.file.Head, only, v); err != nil {
 			return at, err
 		}
 	}

@@ -21,15 +21,20 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// Salvage makes a backup from the stores of a cluster that does not run any more.
+// Salvage makes a backup from the stores and Raft logs of a cluster that does not run any more.
 type Salvage struct {
 	replication.Salvage
-	Types  []Type
-	stores []*pebblestore.Stopped
+	Types []Type
+	// Warnings say what the backup may lack of the Raft log.
+	Warnings []string
+
+	stores  []*pebblestore.Stopped
+	log     *StoppedLog // the newest; nil if there is none
+	fromLog Head        // the fields that UseLog has set
 }
 
-// NewSalvage finds the best copy of each shard. It refuses stores that do not belong together.
-func NewSalvage(stores []*pebblestore.Stopped) (*Salvage, error) {
+// NewSalvage finds the best copy of each shard, and the newest log. It refuses stores that do not belong together.
+func NewSalvage(stores []*pebblestore.Stopped, logs ...StoppedLog) (*Salvage, error) {
 	if err := belongTogether(stores); err != nil {
 		return nil, err
 	}
@@ -43,8 +48,11 @@ func NewSalvage(stores []*pebblestore.Stopped) (*Salvage, error) {
 			Name: name, Shards: s.Shards[name], Kind: kindBeside(stores, name), KeySeparator: s.KeySeparators[name],
 		})
 	}
-	if len(s.Types) == 0 {
-		return nil, errors.New("no store has a cluster ID: all are new, or were last used by an older release")
+	if err := s.chooseLog(logs); err != nil {
+		return nil, err
+	}
+	if len(s.Types) == 0 && s.log == nil {
+		return nil, errNothingToSalvage
 	}
 	return s, nil
 }
@@ -117,9 +125,11 @@ func (s *Salvage) Retired() (types []sharding.TypeName) {
 
 // Write writes the backup. Each shard has the highest epoch that any store has seen.
 func (s *Salvage) Write(ctx context.Context, to io.Writer) error {
-	now := time.Now().UnixMilli() // machine clock: no cluster runs
-	head := Survey{Types: s.Types, Removed: s.Retired(), now: now}.head()
-	head.Salvaged = true
+	head := s.fromLog
+	head.ID = sharding.NewIncarnation()
+	head.Began = time.Now().UnixMilli() // machine clock: no cluster runs
+	head.Types, head.Omitted = s.Types, s.Retired()
+	head.Salvaged, head.HasLog = true, s.log != nil
 	w, err := NewWriter(to, head)
 	if err != nil {
 		return err

@@ -30,6 +30,7 @@ const (
 	callSettings    = "backup.apply/1"   // []backup.Setting → backup.applied; to the leader
 	callNames       = "backup.names/1"   // backup.listPart → backup.listPart; to the leader
 	callPutNames    = "backup.put/1"     // backup.NamesPage → nothing; to the leader
+	callPutPins     = "backup.pins/1"    // backup.PinsPage → nothing; to the leader, from cluster version 15
 )
 
 // onlyRestore asks for a Survey with nothing but its Restore.
@@ -97,6 +98,7 @@ func NewService(
 	mux.Handle(callSettings, rpc.Decoded(s.serveSettings))
 	mux.Handle(callNames, rpc.Decoded(s.serveNames))
 	mux.Handle(callPutNames, rpc.Decoded(s.servePutNames))
+	mux.Handle(callPutPins, rpc.Decoded(s.servePutPins))
 	mux.Handle(callKinds, s.serveKinds)
 	return s
 }
@@ -258,7 +260,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte
 		} else {
 			v = new(SurveyOf(state, known))
 			v.Settings, v.Latest = settingsOf(state, s.lease.TTL()), latestTime(state)
-			v.Strategies = strategiesOf(state)
+			v.Strategies, v.Pins = strategiesOf(state), pinsOf(state)
 		}
 	})
 	if v == nil { // the server has closed

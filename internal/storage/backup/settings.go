@@ -29,6 +29,9 @@ type Setting struct {
 	Replaces []string `cbor:"3,keyasint,omitempty"`
 	// Inherited marks the require that a follower has from its leading type.
 	Inherited bool `cbor:"4,keyasint,omitempty"`
+	// FilesUnknown means that no member had the type, as after all nodes have shut down. The setting then replaces
+	// the value in the new cluster's files.
+	FilesUnknown bool `cbor:"5,keyasint,omitempty"`
 }
 
 // Name returns the name that drover cluster set uses.
@@ -101,7 +104,16 @@ func settingsOf(state *metadata.State, filedTTL time.Duration) []Setting {
 	if ttl := leaseTTL(state); ttl != filedTTL {
 		others = append(others, Setting{Key: keyLeaseTTL, Value: ttl.String(), Replaces: []string{filedTTL.String()}})
 	}
-	return slices.Concat(required, rules, inherited, others)
+	all := slices.Concat(required, rules, inherited, others)
+	for i, s := range all {
+		all[i].FilesUnknown = s.Type != "" && !isInAnyFile(state, s.Type)
+	}
+	return all
+}
+
+func isInAnyFile(state *metadata.State, name sharding.TypeName) (found bool) {
+	state.FiledRules(name, func(sharding.NodeID, *protocol.RegionInfo) { found = true })
+	return found
 }
 
 // workerShards returns the number of shards that a worker type has or is about to get. It is "" for a named type,

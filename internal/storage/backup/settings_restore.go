@@ -123,7 +123,7 @@ func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordi
 		return nil, nil
 	case s.Key == KeyShards && present == "":
 		return nil, conflict("", "the type has entities or names in this cluster")
-	case present != "" && !slices.Contains(s.Replaces, present) && !s.raisesDefault(state):
+	case present != "" && !s.replaces(state, present):
 		return nil, errOwnValue
 	case s.isProjection():
 		if _, err := definition.Parse(s.Key, s.Value); err != nil && s.Value != "" {
@@ -149,6 +149,30 @@ func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordi
 		return s.rule(s.Type, true), s.checkHosts(state)
 	}
 	return s.rule(s.Type, false), nil
+}
+
+// replaces reports whether a cluster's present value yields to the setting.
+func (s Setting) replaces(state *metadata.State, present string) bool {
+	return slices.Contains(s.Replaces, present) || s.raisesDefault(state) || (s.FilesUnknown && s.isFiled(state, present))
+}
+
+// isFiled reports whether a node's file has a value for the setting.
+func (s Setting) isFiled(state *metadata.State, value string) (found bool) {
+	state.FiledRules(s.Type, func(_ sharding.NodeID, g *protocol.RegionInfo) {
+		var filed string
+		switch {
+		case s.isProjection():
+			filed = state.Projections(s.Type).Find(s.Key).Filed
+		case s.Key == KeyShards:
+			filed = strconv.Itoa(int(g.NumShards))
+		case s.Key == keyMinReplicas:
+			filed = strconv.Itoa(state.Type(s.Type).FiledMinReplicas(g))
+		default:
+			filed = ruleText(s.Key, g.Require, g.Prefer, g.ColocateWith)
+		}
+		found = found || filed == value
+	})
+	return found
 }
 
 // raisesDefault reports whether the setting is a min_replicas above the default that a cluster has. That default is no
