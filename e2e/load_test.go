@@ -82,6 +82,8 @@ type load struct {
 	wg     sync.WaitGroup
 	start  time.Time
 
+	baseEpoch uint64 // of the cluster, when the load began
+
 	mu       sync.Mutex
 	history  map[string][]porcupine.Operation
 	failures []error
@@ -100,7 +102,8 @@ const (
 func startLoad(t *testing.T, clients int, entities []string, via ...*node) *load {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &load{t: t, before: via[0].shards(), via: via, stop: cancel, start: time.Now(),
+	l := &load{t: t, before: via[0].shards(), baseEpoch: via[0].baseEpoch(), via: via, stop: cancel,
+		start:   time.Now(),
 		history: map[string][]porcupine.Operation{}, acked: map[string]int64{}, last: map[string]int64{}}
 	for i := range clients {
 		var mine []string
@@ -229,7 +232,7 @@ func (l *load) end(through *node) shardMap {
 	before, rows := l.before.by(), after.by()
 	for e, ops := range l.history {
 		s := sharding.ShardOf(e, after.NumShards)
-		first := max(before[s].Epoch, 1)
+		first := max(before[s].Epoch, l.baseEpoch+1)
 		require.GreaterOrEqual(l.t, rows[s].Epoch, first, "epoch of shard %d, of which %s has just been asked", s, e)
 		resets := rows[s].Epoch - first
 		switch porcupine.CheckOperationsTimeout(counterModel(resets), ops, patience) {

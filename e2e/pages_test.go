@@ -198,7 +198,7 @@ func (c *checkout) moved(step pagetest.Step) pagetest.Step {
 	for _, s := range n.shards().Shards {
 		var e struct{ Strategy, Cause string }
 		n.must(http.MethodGet, fmt.Sprintf("/cluster/shards/counter/%d/explain", s.Shard), nil, &e)
-		if s.Epoch == 2 && e.Cause == "rebalance" && strings.Contains(step.Prints, " "+e.Strategy+" ") {
+		if e.Cause == "rebalance" && strings.Contains(step.Prints, " "+e.Strategy+" ") {
 			step.Line = strings.TrimSuffix(step.Line, shown) + strconv.Itoa(int(s.Shard))
 			step.Prints = strings.Replace(step.Prints, "counter "+shown+":", fmt.Sprintf("counter %d:", s.Shard), 1)
 			return step

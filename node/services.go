@@ -33,6 +33,7 @@ func (n *Node) openMembership(_ context.Context, s *startup) (err error) {
 		Server:         n.server,
 		File:           n.cfg,
 		FileLeaseTTL:   n.fileLeaseTTL,
+		Now:            n.clock.Now,
 		Types:          s.regions(),
 		FastProbes:     n.opts.FastGossip,
 		BootstrapDelay: n.opts.bootstrapDelay,

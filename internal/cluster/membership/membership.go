@@ -96,6 +96,8 @@ type Config struct {
 	Self   sharding.Member
 	Server sharding.Incarnation // the ID of this node's Raft server
 	File   *config.Config
+	// Now returns the cluster's time of day.
+	Now func() time.Time
 	// FileLeaseTTL returns sharding.lease_ttl as of the last reload.
 	FileLeaseTTL func() time.Duration
 	// Types are the node's entity types, with their persistence.

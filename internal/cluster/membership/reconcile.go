@@ -24,9 +24,10 @@ const coordinateInterval = 5 * time.Second
 // on who leads Raft. On the leader it also creates the cluster and records each node's Raft server in the log.
 type reconciler struct {
 	server   sharding.Incarnation
-	label    string        // of the cluster
-	leaseTTL time.Duration // of a new cluster
-	version  uint8         // likewise
+	label    string           // of the cluster
+	leaseTTL time.Duration    // of a new cluster
+	version  uint8            // likewise
+	now      func() time.Time // the cluster's time of day
 	dir      *datadir.Dir
 	raft     *control.Server
 	peers    *peers.Peers
@@ -43,6 +44,7 @@ func newReconciler(c Config, j *Joiner, r *Remover, m *Monitor) *reconciler {
 		server: c.Server, label: c.File.Cluster, leaseTTL: c.File.Sharding.LeaseTTL, dir: c.Dir,
 		raft: c.Raft, peers: c.Peers, session: c.Session, joiner: j, remover: r, monitor: m, log: c.Logger,
 		version: cmp.Or(c.FirstVersion, protocol.Newest), warnings: logging.Limiter{Every: time.Minute},
+		now: c.Now,
 	}
 }
 
@@ -106,6 +108,9 @@ func (r *reconciler) hintLeader() {
 }
 
 // createCluster commits the ID and the initial settings of the cluster that this node leads.
+//
+// Epochs start from the time in ms. A shard changes its owner less often than that, so they exceed those of any cluster
+// that this one replaces, which external stores may still compare.
 func (r *reconciler) createCluster(ctx context.Context) {
 	id := r.dir.Cluster()
 	if id.IsZero() {
@@ -116,6 +121,7 @@ func (r *reconciler) createCluster(ctx context.Context) {
 		Label:     r.label,
 		Settings:  protocol.Settings{LeaseTTL: r.leaseTTL.Milliseconds()},
 		Version:   r.version,
+		BaseEpoch: sharding.Epoch(max(r.now().UnixMilli(), 0)),
 	}})
 	transient := []string{coordinator.CodeNotLeader, coordinator.CodeUnavailable, coordinator.CodeUnknownOutcome,
 		coordinator.CodeStaleTerm}

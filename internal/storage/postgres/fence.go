@@ -31,7 +31,8 @@ func (z *seized) note(p journal.Place, r *protocol.ShardRecord, gained bool) {
 	if z.epochs == nil {
 		z.epochs = map[journal.Place]sharding.Epoch{}
 	}
-	if delete(z.epochs, p); gained && r.Epoch > 1 {
+	delete(z.epochs, p)
+	if gained && r.Epoch > 1 { // the map does not show whether a higher epoch is the shard's first
 		z.epochs[p] = r.Epoch
 	}
 }
