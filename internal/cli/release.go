@@ -15,7 +15,7 @@ func newReleaseCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "release",
 		Short: "Release the work that a restore has held",
-		Long: `Release the effects, alarms, feeds and scheduled backups that "drover cluster restore --hold" has held.
+		Long: `Release the workers, effects, alarms, feeds and scheduled backups that a restore has held.
 All overdue work starts at once, and this cannot be undone. Do not release a drill: stop its nodes instead.
 The command prints where backups go. To see that first, run "drover cluster backups".`,
 	}
@@ -28,7 +28,7 @@ The command prints where backups go. To see that first, run "drover cluster back
 			return command.WriteJSON(cmd.OutOrStdout(), map[string]bool{"ok": true})
 		}
 		return command.WriteText(cmd.OutOrStdout(),
-			"effects, alarms, feeds and scheduled backups are running\n"+backupDestinations(cmd.Context(), c))
+			"workers, effects, alarms, feeds and scheduled backups are running\n"+backupDestinations(cmd.Context(), c))
 	})
 }
 

@@ -32,15 +32,15 @@ backup there is used, unless the backups come from several clusters, or from cop
 The cluster must have every restored type, each with the same entity kind. The number of shards,
 the number of nodes and the persistence setting can differ. A named type must have no names yet.
 
-The backup's placement rules, settings and swapped strategies are applied first, unless this cluster
+The backup's placement rules, pins, settings and swapped strategies are applied, unless this cluster
 has its own. Later purges are applied too, if they are recorded in the backup's location or in the
 node's backup.to.
 
 With --type, only the named types are restored, and only they must be empty. Other types stay served.
 
-With --hold, the cluster runs no effects, alarms, feeds or scheduled backups until "drover cluster
-release". Use it for a drill. A backup from before cluster version 14 is always held if it has
-overdue work. With --type, such a backup is refused without --hold, which affects all types.
+With --hold, the cluster runs no workers' shards, effects, alarms, feeds or scheduled backups until
+"drover cluster release". Use it for a drill. A backup from before cluster version 14 is always held if
+it has overdue work. With --type, such a backup is refused without --hold, which affects all types.
 
 The command verifies the whole file before it uploads anything. No restored shard is served until all
 are restored. If the restore is interrupted, run the same command again.
@@ -52,7 +52,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 	}
 	check := cmd.Flags().Bool("check", false, "only verify the file and summarize its contents; needs no cluster")
 	only := cmd.Flags().StringArray("type", nil, "restore only the type `NAME`; can be repeated")
-	hold := cmd.Flags().Bool("hold", false, "hold effects, alarms, feeds and scheduled backups, as for a drill")
+	hold := cmd.Flags().Bool("hold", false, "hold workers, effects, alarms, feeds and scheduled backups, as for a drill")
 	unreadable := cmd.Flags().Bool("allow-unreadable", false, "restore states that are newer than their service's code")
 	source, asJSON := backupSourceFlags(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, node *client.Client, args []string) error {
@@ -199,10 +199,6 @@ func tellRestored(
 	sum.Lists = slices.DeleteFunc(slices.Clone(sum.Lists), func(l backup.List) bool {
 		return !(backup.Scope{Only: names}).Has(l.Type)
 	})
-	if c.hold && sum.HasNames() {
-		fmt.Fprintln(cmd.ErrOrStderr(), "drover: warning: a hold stops no worker: any that calls this cluster runs "+
-			"the restored names")
-	}
 	sum.Types = slices.DeleteFunc(slices.Clone(sum.Types), func(t backup.Type) bool {
 		return len(only) > 0 && !slices.Contains(only, string(t.Name))
 	})

@@ -55,7 +55,7 @@ type Restore struct {
 	Types string `cbor:"3,keyasint,omitempty" since:"7"`
 	// Partial says that other types may be newer than the backup, so that Above must exceed their epochs too.
 	Partial bool `cbor:"4,keyasint,omitempty" since:"7"`
-	// Hold holds the effects, alarms, feeds and scheduled backups of the whole cluster, until KindReleaseHold.
+	// Hold holds the workers, effects, alarms, feeds and scheduled backups of the whole cluster, until KindReleaseHold.
 	Hold bool `cbor:"5,keyasint,omitempty" since:"10"`
 	// After comes with RestoreOpening. It is the latest time that the backup knows plus the backup's age, in ms since
 	// 1970. The restore is dated later, even if this cluster's clock is behind.

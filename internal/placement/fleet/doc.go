@@ -20,6 +20,7 @@
 //     listing it as failed, by being gone, or by not listing it. The last counts only if the shard is moving or fenced,
 //     and the worker has seen that. Otherwise it may be about to start the shard.
 //   - Rule 8: no shard starts for 1.1 leases after a restore begins, or after a worker is found ahead of the log.
+//     None runs during a restore's hold.
 //   - Rule 9: a call with a digest counts only if that is the digest of the shards that its worker is to run.
 //
 // A stop or a start that takes too long fences the shard. Timeouts are checked with the owner's calls, because a

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,8 +14,15 @@ import (
 //
 // The pause is not in the log. A worker that is ahead gets no lease during it, so it is still ahead for the next
 // leader, and the log shows that leader a recent restore.
+//
+// A restore's hold is a pause that lasts until its release, and that also ends the shards that run: the cluster may be
+// a drill beside production. Shards keep their owners and epochs meanwhile, as if those had lost their leases.
 
-const pausedDetail = "the cluster has been restored, so this worker joins once earlier leases have expired"
+const (
+	pausedDetail = "the cluster has been restored, so this worker joins once earlier leases have expired, and " +
+		"drover cluster release has ended any hold"
+	heldDetail = "a restore holds the cluster, so this worker runs no shards until drover cluster release"
+)
 
 // Restored pauses starts, because the cluster that a restore replaces may have granted leases until now.
 func (f *Fleet) Restored(now sharding.Instant) {
@@ -25,7 +33,7 @@ func (f *Fleet) leaseOfType() time.Duration {
 	return f.counted(time.Duration(f.t.WorkerSettings().Lease) * time.Millisecond)
 }
 
-func (f *Fleet) paused(now sharding.Instant) bool { return now < f.pausedUntil }
+func (f *Fleet) paused(now sharding.Instant) bool { return now < f.pausedUntil || f.t.Cluster().Held() }
 
 // followsRestore reports whether the previous leader may have paused for a restore.
 func (f *Fleet) followsRestore() bool {
@@ -66,4 +74,12 @@ func (s *session) withholdStarts(c *workerapi.Call, r *workerapi.Reply) {
 	}
 	r.Run = slices.DeleteFunc(r.Run, func(g workerapi.Grant) bool { return !held[g] })
 	s.withheld = len(r.Run) < all
+}
+
+// withholdAll removes all work from a worker's reply during a hold.
+func (s *session) withholdAll(r *workerapi.Reply) {
+	s.withheld = len(r.Run) > 0
+	s.preparing = nil
+	r.Run, r.Prepare = nil, nil
+	r.Detail = cmp.Or(r.Detail, heldDetail)
 }

@@ -18,7 +18,7 @@ const HoldCause = "the restore holds the cluster, because the backup is from bef
 
 // ErrNeedsHold refuses a restore of only some types that needs a hold and has not asked for one.
 var ErrNeedsHold = errors.New("the backup is from before cluster version 14 and has overdue work, so it needs a " +
-	"hold, which also stops the effects, alarms and feeds of all other types, and scheduled backups")
+	"hold, which also stops the workers, effects, alarms and feeds of all other types, and scheduled backups")
 
 // NeedsHold reports whether a restore of the types in only, or else of all, must hold the cluster. Before
 // cluster version 14, a handler that ran a second time gave its effects new keys. So the hold is needed if the backup
@@ -47,7 +47,7 @@ func (s *Summary) noteWork(t sharding.TypeName, row Row) {
 	s.due[t] = due
 }
 
-// RestoreHeld is Restore, and holds the cluster's effects, alarms, feeds and scheduled backups. The hold begins with
+// RestoreHeld is Restore, and holds workers, effects, alarms, feeds and scheduled backups. The hold begins with
 // the restore's first entry, so a restore that is refused because the cluster has state holds nothing.
 func (s *Service) RestoreHeld(ctx context.Context, from io.Reader, only ...sharding.TypeName) error {
 	return s.restore(ctx, &holding{Cluster: s}, from, only)
