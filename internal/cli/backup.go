@@ -33,6 +33,7 @@ captured at the same point in time, for which writes pause briefly. The lists of
 
 If you give a directory or s3://BUCKET/PREFIX, the file is named after the current time and the
 cluster. It appears under its final name only when it is complete, and never overwrites another file.
+Purges are recorded beside it, so that a restore of an earlier backup there does not undo them.
 
 The file is encrypted to each --recipient, or else to the cluster's backup.recipients, if it has any.
 
@@ -86,6 +87,9 @@ the command succeeds.`,
 			})
 		})
 		if err != nil {
+			return err
+		}
+		if err := target.recordPurges(ctx, sum); err != nil {
 			return err
 		}
 		return tellBackup(cmd.OutOrStdout(), *asJSON, target.Path(target.name), "is written", sum)
@@ -164,6 +168,17 @@ func (t backupTarget) copyBackup(file io.Writer, from io.Reader, m *backupMeter)
 	return sum, nil
 }
 
+// recordPurges keeps the earlier backups in the location from restoring what was purged before this one.
+func (t backupTarget) recordPurges(ctx context.Context, sum backup.Summary) error {
+	err := t.RecordPastPurges(ctx, sum.Cluster.String(), sum.PastPurges)
+	if err != nil {
+		err = fmt.Errorf("%s is written, but its purges are not recorded beside it, so an earlier backup could undo "+
+			"them: %w", t.Path(t.name), err)
+		return withLocationHint(err, "fix that, and take another backup")
+	}
+	return nil
+}
+
 // readBackup checks a backup from its beginning to its end.
 func readBackup(from io.Reader, m *backupMeter) (backup.Summary, error) {
 	return readErased(from, nil, m)
@@ -171,12 +186,21 @@ func readBackup(from io.Reader, m *backupMeter) (backup.Summary, error) {
 
 // readErased is readBackup, and counts the entities that were purged later.
 func readErased(from io.Reader, purges backup.Purges, m *backupMeter) (backup.Summary, error) {
+	return readPrepared(from, m, func(r *backup.Reader) { r.Erase(purges) })
+}
+
+// readNew is readBackup, and collects the purges that came before the backup.
+func readNew(from io.Reader, m *backupMeter) (backup.Summary, error) {
+	return readPrepared(from, m, (*backup.Reader).CollectPurges)
+}
+
+func readPrepared(from io.Reader, m *backupMeter, prepare func(*backup.Reader)) (backup.Summary, error) {
 	defer m.show.End()
 	r, err := backup.NewReader(from)
 	if err != nil {
 		return backup.Summary{}, err
 	}
-	r.Erase(purges)
+	prepare(r)
 	err = r.Each(func(backup.Page) error {
 		m.at(r.Summary)
 		return nil

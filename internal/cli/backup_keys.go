@@ -92,9 +92,9 @@ func storeBackup(to io.Writer, from io.Reader, recipients []age.Recipient, m *ba
 		return backup.Summary{}, err
 	}
 	if key == nil {
-		return readBackup(io.TeeReader(stored, to), m)
+		return readNew(io.TeeReader(stored, to), m)
 	}
-	sum, err := readBackup(backup.Decrypt(io.TeeReader(stored, to), key), m)
+	sum, err := readNew(backup.Decrypt(io.TeeReader(stored, to), key), m)
 	sum.Recipients = len(recipients)
 	return sum, err
 }

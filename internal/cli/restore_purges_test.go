@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
 	"github.com/fxamacker/cbor/v2"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -90,4 +91,27 @@ func TestRestoreOfOnlyNamesMentionsNoRowsOrPurges(t *testing.T) {
 	require.Zero(t, code, out)
 	assert.Contains(t, out, "camera, 1 name")
 	assert.NotRegexp(t, `0 rows|no later purge`, out)
+}
+
+func TestBackupRecordsThePurgesThatItKnowsOf(t *testing.T) {
+	meta, err := cbor.Marshal(map[int]int{0: 9e9, 6: 1, 21: 2e9})
+	require.NoError(t, err)
+	var file bytes.Buffer
+	w, err := backup.NewWriter(&file, backup.Head{
+		ID: sharding.NewIncarnation(), Began: 10_000, Types: []backup.Type{{Name: "cart", Shards: 1}},
+	})
+	require.NoError(t, err)
+	rows := []backup.Row{{Entity: "ada", Key: []byte(keeper.MetaKey), Value: meta}}
+	require.NoError(t, errors.Join(w.Add(backup.Page{Type: "cart", Last: true, Rows: rows}), w.End()))
+	key, err := age.GenerateHybridIdentity()
+	require.NoError(t, err)
+	dir := t.TempDir()
+	out, code := against(&httpapitest.Node{Archive: file.Bytes()}, "cluster", "backup", dir,
+		"--recipient", key.Recipient().String())
+	require.Zero(t, code, out)
+
+	recorded, err := location.PurgesBeside(t.Context(), dir, "", "")
+	require.NoError(t, err)
+	want := backup.NewPurge("cart", "ada", keeper.Clock{Now: 2e9, Created: 1}, time.Unix(2, 0))
+	assert.Equal(t, backup.Purges{want.Entity: want}, recorded)
 }

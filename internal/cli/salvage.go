@@ -89,6 +89,9 @@ the backup into a new cluster.`,
 		if err != nil {
 			return err
 		}
+		if err := target.recordPurges(ctx, sum); err != nil {
+			return err
+		}
 		return tellBackup(cmd.OutOrStdout(), *asJSON, target.Path(target.name), "is written", sum)
 	}
 	return cmd

@@ -90,7 +90,9 @@ type Lineage struct {
 	AbsentUntil int64
 	// Imported is the checksum of the exported line that has created the entity, or 0.
 	Imported uint64
-	Purged   bool // it stays set when the entity is created again
+	// Purged is the time of the latest purge, in ns since 1970, or 0. It stays when the entity is created again. An
+	// older release stores 1 instead of the time.
+	Purged int64
 }
 
 // stateIndex lists the saved states. Its exported fields are the row h.
@@ -283,7 +285,8 @@ func (h *History) Purge(revision keeper.Revision, out *rows.Output) {
 // NotePurge records the time of a purge, in ns, so that a revert does not take the erased states for lost ones.
 func (h *History) NotePurge(now int64) {
 	l := h.ensureLineage()
-	l.Written, l.AbsentUntil, l.Purged = rows.Millis(now), rows.Millis(now), true
+	l.Written, l.AbsentUntil = rows.Millis(now), rows.Millis(now)
+	l.Purged = max(now, 1)
 }
 
 // IsErased reports whether nothing was written since a purge, given that the entity has no state.

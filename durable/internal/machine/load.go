@@ -213,7 +213,7 @@ type storedMeta struct {
 	Edited      int64              `cbor:"18,keyasint,omitempty"`
 	AbsentUntil int64              `cbor:"19,keyasint,omitempty"`
 	Imported    uint64             `cbor:"20,keyasint,omitempty"`
-	Purged      uint64             `cbor:"21,keyasint,omitempty"` // 0 or 1
+	Purged      int64              `cbor:"21,keyasint,omitempty"`
 }
 
 // metaRow writes what rows.Put would for a storedMeta.
@@ -235,9 +235,7 @@ func (e *entity) metaRow() sharding.Row {
 	r.Value = rows.AppendField(r.Value, 18, uint64(l.Edited))
 	r.Value = rows.AppendField(r.Value, 19, uint64(max(l.AbsentUntil, 0)))
 	r.Value = rows.AppendField(r.Value, 20, l.Imported)
-	if l.Purged {
-		r.Value = rows.AppendField(r.Value, 21, 1)
-	}
+	r.Value = rows.AppendField(r.Value, 21, uint64(l.Purged))
 	return r
 }
 
@@ -250,7 +248,7 @@ func (e *entity) decodeMeta(value []byte) error {
 	}
 	if m != (storedMeta{Meta: m.Meta, FoldAt: m.FoldAt}) {
 		e.history.LoadLineage(history.Lineage{
-			Written: m.Written, Release: unique.Make(m.Release).Value(), Imported: m.Imported, Purged: m.Purged != 0,
+			Written: m.Written, Release: unique.Make(m.Release).Value(), Imported: m.Imported, Purged: m.Purged,
 			Unsaved: m.Unsaved, Revision: m.Revision, Origin: m.Origin, Edited: m.Edited, AbsentUntil: m.AbsentUntil,
 		})
 	}

@@ -40,13 +40,13 @@ func TestLogAlone(t *testing.T) {
 func TestMetaRowHasTheLineage(t *testing.T) {
 	for _, l := range []history.Lineage{
 		{}, {Release: "größe"}, {Written: 1 << 40}, {Release: "1", Written: 5},
-		{Unsaved: 1 << 63, Revision: 7, Origin: 9, Edited: 11, AbsentUntil: 13, Imported: 15, Purged: true},
+		{Unsaved: 1 << 63, Revision: 7, Origin: 9, Edited: 11, AbsentUntil: 13, Imported: 15, Purged: 17},
 	} {
 		e := &entity{meta: rows.Meta{Now: 7, StrictMerge: 1}, extras: &extras{foldAt: l.Written}}
 		e.history.LoadLineage(l)
 		want := storedMeta{
 			e.meta, l.Written, l.Release, l.Unsaved, l.Revision, l.Origin, e.foldAt, l.Edited, l.AbsentUntil,
-			l.Imported, map[bool]uint64{true: 1}[l.Purged],
+			l.Imported, l.Purged,
 		}
 		require.Equal(t, rows.Encode(want), e.metaRow().Value)
 		var older rows.Meta // as earlier releases read it

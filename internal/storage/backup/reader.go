@@ -30,6 +30,8 @@ type Summary struct {
 	StateVersions map[sharding.TypeName]keeper.VersionCounts
 	// Purged is the number of entities whose data Reader.Erase has left out.
 	Purged int
+	// PastPurges are the purges from before the backup, after Reader.CollectPurges.
+	PastPurges []Purge
 
 	due map[sharding.TypeName]int64 // see NeedsHold; the earliest time of a type's pending work, in ns since 1970
 }
@@ -47,6 +49,8 @@ type Reader struct {
 
 	purges  Purges                    // see Erase; nil if there are none
 	erasers map[journal.Place]*eraser // of the shards that have begun and not ended
+
+	collectsPurges bool
 }
 
 // NewReader reads the head of a backup.
@@ -100,6 +104,9 @@ func (r *Reader) Each(do func(Page) error) error {
 	give := func(p Page) error {
 		for _, row := range p.Rows {
 			r.noteWork(p.Type, row)
+			if r.collectsPurges {
+				r.notePurge(p.Type, row)
+			}
 		}
 		return do(p)
 	}

@@ -75,6 +75,22 @@ func (l *Location) RecordPurges(ctx context.Context, f PurgeFile) error {
 	return nil
 }
 
+// RecordPastPurges records those purges of a cluster's new backup that the location lacks.
+func (l *Location) RecordPastPurges(ctx context.Context, cluster string, past []backup.Purge) error {
+	if len(past) == 0 {
+		return nil
+	}
+	known, _ := l.Purges(ctx, cluster) // a damaged file must fail no backup, and a repeated record does no harm
+	missing := slices.DeleteFunc(slices.Clone(past), known.Covers)
+	if len(missing) == 0 {
+		return nil
+	}
+	slices.SortFunc(missing, comparePurges) // the same records then have the same name
+	return l.RecordPurges(ctx, PurgeFile{Purges: missing})
+}
+
+func comparePurges(a, b backup.Purge) int { return slices.Compare(a.Entity[:], b.Entity[:]) }
+
 func (l *Location) readPurges(ctx context.Context, name string) (p PurgeFile, _ error) {
 	f, err := l.store.open(ctx, name)
 	if err != nil {
@@ -204,9 +220,7 @@ func (l *Location) mergePurges(ctx context.Context, files []Entry) error {
 	if err != nil || len(names) < 2 {
 		return err
 	}
-	merged := PurgeFile{Purges: slices.SortedFunc(maps.Values(all), func(a, b backup.Purge) int {
-		return slices.Compare(a.Entity[:], b.Entity[:])
-	})}
+	merged := PurgeFile{Purges: slices.SortedFunc(maps.Values(all), comparePurges)}
 	if err := l.RecordPurges(ctx, merged); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 // Verify reads back a backup that was just written, as a restore would. key is nil unless it is encrypted. A damaged
 // backup is deleted, because a restore would choose it. One that cannot be read stays, since it may be intact.
+// It records the purges that an intact one knows of, which may be older than the schedule.
 //
 // versioned reports whether the bucket keeps the objects that are deleted.
 func (l *Location) Verify(ctx context.Context, name string, key age.Identity) (versioned bool, err error) {
@@ -31,11 +32,15 @@ func (l *Location) Verify(ctx context.Context, name string, key age.Identity) (v
 	})
 	r, err := backup.NewReader(f.Reader())
 	if err == nil {
+		r.CollectPurges()
 		err = r.Each(func(backup.Page) error { return ctx.Err() })
 	}
 	_ = f.Close() // nothing was written
 	switch {
 	case err == nil:
+		if err := l.RecordPastPurges(ctx, r.Cluster.String(), r.PastPurges); err != nil {
+			return false, fmt.Errorf("the backup is stored, but its purges are not recorded: %w", err)
+		}
 		return f.versioned, nil
 	case unread || ctx.Err() != nil:
 		return false, fmt.Errorf("the backup cannot be read back: %w", err)
