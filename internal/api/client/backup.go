@@ -22,14 +22,14 @@ type BackupStream struct {
 	Recipients string
 }
 
-// Backup has the cluster make a backup, and gives it to read as it comes.
+// Backup has the cluster make a backup, and gives it to read as it comes. It is not encrypted: the caller does that.
 func (c *Client) Backup(ctx context.Context, read func(BackupStream) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(backupSilence, func() { cancel(errors.New("the node has sent nothing for 5 minutes")) })
 	defer silence.Stop()
 	r := request{method: http.MethodPost, path: "/cluster/backup"}
-	r.header = http.Header{spec.CompressionHeader: {spec.Zstandard}}
+	r.header = http.Header{spec.CompressionHeader: {spec.Zstandard}, spec.EncryptionHeader: {spec.EncryptedByClient}}
 	resp, err := c.send(ctx, r)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (c *Client) Restore(ctx context.Context, from io.Reader, only ...string) er
 	return c.restore(ctx, from, only, url.Values{})
 }
 
-// RestoreHeld is Restore, and holds effects, alarms, feeds and scheduled backups.
+// RestoreHeld is Restore, and holds workers, effects, alarms, feeds and scheduled backups.
 func (c *Client) RestoreHeld(ctx context.Context, from io.Reader, only ...string) error {
 	return c.restore(ctx, from, only, url.Values{"hold": {"1"}})
 }

@@ -19,7 +19,7 @@ type Archivist interface {
 	Backup(ctx context.Context, to io.Writer, compress bool) error
 	// Restore restores the types in only, or else all of a backup. A cluster that does not fit is problem.Conflict.
 	Restore(ctx context.Context, from io.Reader, only ...sharding.TypeName) error
-	// RestoreHeld is Restore, and holds effects, alarms, feeds and scheduled backups.
+	// RestoreHeld is Restore, and holds workers, effects, alarms, feeds and scheduled backups.
 	RestoreHeld(ctx context.Context, from io.Reader, only ...sharding.TypeName) error
 }
 
@@ -27,6 +27,18 @@ var compressionParam = param{
 	Name:  spec.CompressionHeader,
 	Doc:   "compress the backup",
 	OneOf: []string{spec.Zstandard},
+}
+
+var encryptionParam = param{
+	Name:  spec.EncryptionHeader,
+	Doc:   "do not encrypt the backup to backup.recipients, because the client does that",
+	OneOf: []string{spec.EncryptedByClient},
+}
+
+// Encrypter makes backups for the cluster's backup.recipients.
+type Encrypter interface {
+	// EncryptedBackup is Archivist.Backup, encrypted to the recipients if there are any.
+	EncryptedBackup(ctx context.Context, to io.Writer, compress bool) error
 }
 
 var backupRoutes = []route{
@@ -37,7 +49,7 @@ var backupRoutes = []route{
 		bulk:     true,
 		access:   admin,
 		summary:  "Stream a backup of entity state; on failure, the connection is aborted",
-		headers:  []param{compressionParam},
+		headers:  []param{compressionParam, encryptionParam},
 		status:   200,
 		reply:    []byte{},
 		problems: []problem.Kind{problem.Conflict, problem.Unavailable},
@@ -53,7 +65,10 @@ var backupRoutes = []route{
 		summary: "Restore a backup into empty types, or resume an interrupted restore",
 		query: []param{
 			{Name: "types", Doc: "only these types, separated by commas"},
-			{Name: "hold", Doc: "1 holds effects, alarms, feeds and scheduled backups", OneOf: []string{"0", "1"}},
+			{
+				Name: "hold", Doc: "1 holds workers, effects, alarms, feeds and scheduled backups",
+				OneOf: []string{"0", "1"},
+			},
 		},
 		body:     []media{{spec.BackupType, nil, "the backup, of any size"}},
 		status:   204,
@@ -70,7 +85,11 @@ func (s *Server) backup(c *call) error {
 		c.w.Header().Set(spec.RecipientsHeader, spec.RecipientsRequired)
 	}
 	c.w.Header()["Cache-Control"] = noStore
-	return s.node.Backup(c.r.Context(), s.backupBulk(c), c.r.Header.Get(spec.CompressionHeader) == spec.Zstandard)
+	write := s.node.EncryptedBackup
+	if c.r.Header.Get(spec.EncryptionHeader) == spec.EncryptedByClient {
+		write = s.node.Backup
+	}
+	return write(c.r.Context(), s.backupBulk(c), c.r.Header.Get(spec.CompressionHeader) == spec.Zstandard)
 }
 
 func (s *Server) restore(c *call) error {

@@ -43,6 +43,7 @@ type Node interface {
 	EntityLister
 	Routers
 	Archivist
+	Encrypter
 	events.Source
 }
 

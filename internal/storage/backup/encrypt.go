@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"filippo.io/age"
 	"filippo.io/age/armor"
@@ -157,4 +158,26 @@ func (f *headFinder) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 		}
 	}
 	return nil, age.ErrIncorrectIdentity
+}
+
+// WriteEncrypted encrypts the backup that take writes. It writes nothing if take fails before the backup's head.
+func WriteEncrypted(to io.Writer, recipients []age.Recipient, take func(io.Writer) error) error {
+	plain, pipe := io.Pipe()
+	var taker sync.WaitGroup
+	taker.Go(func() { pipe.CloseWithError(take(pipe)) })
+	defer taker.Wait()
+	defer plain.Close()
+	var head bytes.Buffer
+	r, err := NewReader(io.TeeReader(plain, &head))
+	if err != nil {
+		return err
+	}
+	if o, ok := to.(Observer); ok {
+		o.ObserveBackup(r.ID)
+	}
+	encrypted, _, err := Encrypt(io.MultiReader(&head, plain), recipients)
+	if err == nil {
+		_, err = io.Copy(to, encrypted)
+	}
+	return err
 }

@@ -40,6 +40,7 @@ func Restore(ctx context.Context, c Cluster, from io.Reader, only ...sharding.Ty
 func (r *restore) run(ctx context.Context) error {
 	at, err := r.begin(ctx, r.only)
 	if err != nil {
+		r.undoIfRefused(err)
 		return err
 	}
 	r.id = at
@@ -48,6 +49,7 @@ func (r *restore) run(ctx context.Context) error {
 			err = r.fill(ctx)
 		} else if hasState(err) {
 			err = cmp.Or(r.abandon(ctx, at), err)
+			r.undoIfRefused(err)
 		}
 		if err == nil {
 			err = r.fillLists(ctx)
@@ -76,7 +78,10 @@ type restore struct {
 	id      protocol.Restore    // zero until it has begun
 	version uint8               // of the cluster
 	held    bool                // see NeedsHold
-	// applyStrategies may be nil.
+	// undo reverts the settings that this attempt has applied. It is nil before there are any.
+	undo func()
+	// applyStrategies and prepareUndo may be nil.
+	prepareUndo     func(context.Context, *Head, []sharding.TypeName, Survey) func()
 	applyStrategies func(context.Context, *Head, []sharding.TypeName, Survey) error
 }
 
@@ -121,6 +126,9 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 	if err := r.askEmpty(ctx, v, doCheck); err != nil {
 		return at, err
 	}
+	if r.prepareUndo != nil {
+		r.undo = r.prepareUndo(ctx, &r.file.Head, only, v)
+	}
 	if settings := r.file.SettingsFor(only); len(settings) > 0 {
 		if err := r.cluster.Apply(ctx, settings); err != nil {
 			return at, err
@@ -132,6 +140,13 @@ func (r *restore) begin(ctx context.Context, only []sharding.TypeName) (at proto
 		}
 	}
 	return at, r.enter(ctx, at)
+}
+
+// undoIfRefused leaves the settings after any other error, since the restore may have begun.
+func (r *restore) undoIfRefused(err error) {
+	if r.undo != nil && rpc.HasKind(err, problem.Conflict) {
+		r.undo()
+	}
 }
 
 // enter puts the restore into the log. The leader refuses that until the empty shards have left the nodes that their

@@ -31,6 +31,7 @@ const (
 	callNames       = "backup.names/1"   // backup.listPart → backup.listPart; to the leader
 	callPutNames    = "backup.put/1"     // backup.NamesPage → nothing; to the leader
 	callPutPins     = "backup.pins/1"    // backup.PinsPage → nothing; to the leader, from cluster version 15
+	callUndo        = "backup.undo/1"    // backup.undoRequest → nothing; likewise
 )
 
 // onlyRestore asks for a Survey with nothing but its Restore.
@@ -99,6 +100,7 @@ func NewService(
 	mux.Handle(callNames, rpc.Decoded(s.serveNames))
 	mux.Handle(callPutNames, rpc.Decoded(s.servePutNames))
 	mux.Handle(callPutPins, rpc.Decoded(s.servePutPins))
+	mux.Handle(callUndo, rpc.Decoded(s.serveUndo))
 	mux.Handle(callKinds, s.serveKinds)
 	return s
 }
@@ -144,7 +146,7 @@ func (s *Service) restore(ctx context.Context, c Cluster, from io.Reader, only [
 			"nothing was restored, because %v", err)
 	}
 	file.Erase(purges)
-	r := &restore{cluster: c, file: file, only: only, applyStrategies: s.applyStrategies}
+	r := &restore{cluster: c, file: file, only: only, applyStrategies: s.applyStrategies, prepareUndo: s.prepareUndo}
 	err = r.run(ctx)
 	if err == nil {
 		s.log.Info("the restore has applied the later purges in this node's backup locations", "entities", file.Purged)

@@ -153,11 +153,12 @@ func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordi
 
 // replaces reports whether a cluster's present value yields to the setting.
 func (s Setting) replaces(state *metadata.State, present string) bool {
-	return slices.Contains(s.Replaces, present) || s.raisesDefault(state) || (s.FilesUnknown && s.isFiled(state, present))
+	replacesFile := s.FilesUnknown && slices.Contains(s.filedValues(state), present)
+	return slices.Contains(s.Replaces, present) || replacesFile || s.raisesDefault(state)
 }
 
-// isFiled reports whether a node's file has a value for the setting.
-func (s Setting) isFiled(state *metadata.State, value string) (found bool) {
+// filedValues returns the value of a type's setting in each node's file.
+func (s Setting) filedValues(state *metadata.State) (values []string) {
 	state.FiledRules(s.Type, func(_ sharding.NodeID, g *protocol.RegionInfo) {
 		var filed string
 		switch {
@@ -170,9 +171,9 @@ func (s Setting) isFiled(state *metadata.State, value string) (found bool) {
 		default:
 			filed = ruleText(s.Key, g.Require, g.Prefer, g.ColocateWith)
 		}
-		found = found || filed == value
+		values = append(values, filed)
 	})
-	return found
+	return values
 }
 
 // raisesDefault reports whether the setting is a min_replicas above the default that a cluster has. That default is no

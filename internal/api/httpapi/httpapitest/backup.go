@@ -16,6 +16,11 @@ func (n *Node) Backup(_ context.Context, to io.Writer, _ bool) (err error) {
 	return cmp.Or(err, n.Err)
 }
 
+// EncryptedBackup implements httpapi.Encrypter, without recipients.
+func (n *Node) EncryptedBackup(ctx context.Context, to io.Writer, compress bool) error {
+	return n.Backup(ctx, to, compress)
+}
+
 // Restore implements httpapi.Archivist. With Err it reads nothing.
 func (n *Node) Restore(_ context.Context, from io.Reader, _ ...sharding.TypeName) error {
 	if n.Err != nil {
