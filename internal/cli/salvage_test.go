@@ -8,9 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/raft"
+	wal "github.com/hashicorp/raft-wal"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
 	"github.com/droverhq/drover/internal/storage/pebblestore"
@@ -72,4 +76,41 @@ func TestSalvageSaysThatItLacksNames(t *testing.T) {
 	args := []string{"cluster", "salvage", file, "--from", stoppedStore(t)}
 	require.Zero(t, run(args, strings.NewReader(""), &out, &out), out.String())
 	assert.Contains(t, out.String(), "it lacks any names of shards")
+}
+
+// stoppedCoordinator makes a data_dir whose Raft log has only the creation of a cluster, and that has no store.
+func stoppedCoordinator(t *testing.T) string {
+	dir := t.TempDir()
+	walDir := filepath.Join(dir, datadir.RaftDir, "wal")
+	require.NoError(t, os.MkdirAll(walDir, 0o700))
+	log, err := wal.Open(walDir, wal.WithSegmentSize(4096))
+	require.NoError(t, err)
+	create := &protocol.CreateCluster{ClusterID: sharding.NewIncarnation(), Settings: protocol.Settings{LeaseTTL: 9000}}
+	entry, err := protocol.EncodeEntry(&protocol.Entry{
+		V: protocol.Version, Kind: protocol.KindCreateCluster, Term: 1, CreateCluster: create,
+	})
+	require.NoError(t, err)
+	require.NoError(t, log.StoreLog(&raft.Log{Index: 1, Term: 1, Data: entry}))
+	require.NoError(t, log.Close())
+	return dir
+}
+
+func TestSalvageReadsTheLogOfACoordinator(t *testing.T) {
+	salvage := func(dirs ...string) (string, int) {
+		var out strings.Builder
+		args := []string{"cluster", "salvage", filepath.Join(t.TempDir(), "state.backup")}
+		for _, dir := range dirs {
+			args = append(args, "--from", dir)
+		}
+		code := run(args, strings.NewReader(""), &out, &out)
+		return out.String(), code
+	}
+	out, code := salvage(stoppedCoordinator(t))
+	require.Zero(t, code, out)
+	assert.Contains(t, out, `lease_ttl = "9s"`)
+	assert.NotContains(t, out, "lacks")
+
+	out, code = salvage(stoppedCoordinator(t), stoppedCoordinator(t))
+	assert.NotZero(t, code)
+	assert.Contains(t, out, "different clusters")
 }

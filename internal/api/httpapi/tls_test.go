@@ -148,7 +148,7 @@ func TestConnectionCapOverTLS(t *testing.T) {
 // failingBackup is a node whose backup fails after its first bytes.
 type failingBackup struct{ *httpapitest.Node }
 
-func (failingBackup) Backup(_ context.Context, to io.Writer, _ bool) error {
+func (failingBackup) EncryptedBackup(_ context.Context, to io.Writer, _ bool) error {
 	fmt.Fprint(to, "half")
 	return io.ErrClosedPipe
 }

@@ -39,7 +39,7 @@ func TestAStrategyTakesItsModuleFromAnyType(t *testing.T) {
 		{Type: "d", Spec: protocol.StrategySpec{Source: "builtin:hash", Digest: [32]byte{2}}},
 	}}
 	restored := restoredModules{of: map[sharding.TypeName]string{}}
-	require.NoError(t, (&Service{Strategies: restored}).applyStrategies(t.Context(), h, nil))
+	require.NoError(t, (&Service{Strategies: restored}).applyStrategies(t.Context(), h, nil, Survey{}))
 	assert.Equal(t, map[sharding.TypeName]string{"a": "code", "b": "code", "c": "code", "d": ""}, restored.of)
 }
 
@@ -47,6 +47,6 @@ func TestARefusedStrategyKeepsItsHint(t *testing.T) {
 	h := &Head{Strategies: []Strategy{{Type: "a", Spec: protocol.StrategySpec{Digest: [32]byte{1}}}}}
 	refusing := restoredModules{of: map[sharding.TypeName]string{}, err: &problem.Error{Hint: "standby = 0"}}
 	var p *problem.Error
-	require.ErrorAs(t, (&Service{Strategies: refusing}).applyStrategies(t.Context(), h, nil), &p)
+	require.ErrorAs(t, (&Service{Strategies: refusing}).applyStrategies(t.Context(), h, nil, Survey{}), &p)
 	assert.Contains(t, p.Hint, "standby = 0")
 }
