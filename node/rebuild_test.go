@@ -127,7 +127,9 @@ func TestARestoreKeepsThePinsThatFit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f, _ := inRegions(t, func(c *Config) { c.Types[0].Shards, c.Types[1].Shards = 2, 2 }, "eu", "eu")
 		m := f.leader()
-		pins := []coordinator.PinShard{{Type: "kv", Node: "a"}, {Type: "kv", Shard: 1, Node: "b"}, {Type: "notes", Node: "a"}}
+		pins := []coordinator.PinShard{
+			{Type: "kv", Node: "a"}, {Type: "kv", Shard: 1, Node: "b"}, {Type: "notes", Node: "a"},
+		}
 		for _, pin := range pins {
 			require.NoError(t, m.raft.Commit(t.Context(), pin))
 		}

@@ -52,7 +52,7 @@ damaged, the shards stay sealed until you restore an intact copy.`,
 	}
 	check := cmd.Flags().Bool("check", false, "only verify the file and summarize its contents; needs no cluster")
 	only := cmd.Flags().StringArray("type", nil, "restore only the type `NAME`; can be repeated")
-	hold := cmd.Flags().Bool("hold", false, "hold workers, effects, alarms, feeds and scheduled backups, as for a drill")
+	hold := cmd.Flags().Bool("hold", false, "hold workers, effects, alarms, feeds and scheduled backups")
 	unreadable := cmd.Flags().Bool("allow-unreadable", false, "restore states that are newer than their service's code")
 	source, asJSON := backupSourceFlags(cmd), command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, node *client.Client, args []string) error {

@@ -112,7 +112,8 @@ func (s *Salvage) UseLog(defaultTTL time.Duration, modules ModuleSource) {
 	h.Settings, h.Latest, h.Pins = settingsOf(state, defaultTTL), latestTime(state), pinsOf(state)
 	h.Strategies = strategiesOf(state)
 	addModules(h.Strategies, modules, func(g Strategy, err error) {
-		s.warnf("the backup lacks the module of %s for %s (%v): swap it in before the restore", g.Spec.Source, g.Type, err)
+		s.warnf("the backup lacks the module of %s for %s (%v): swap it in before the restore",
+			g.Spec.Source, g.Type, err)
 	})
 	names := namesOf(state)
 	for _, l := range listsOf(state) {

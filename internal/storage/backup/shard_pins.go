@@ -136,7 +136,8 @@ func (s *Service) commitPins(ctx context.Context, pins []coordinator.PinShard) e
 			rpc.HasKind(err, problem.UnknownNode)
 		if isRefused {
 			s.log.Warn("a pin of the backup is not restored", "type", pin.Type,
-				"shard", cmp.Or(pin.Name, fmt.Sprint(pin.Shard)), "cause", problem.Detail(err), "hint", "drover shard pin")
+				"shard", cmp.Or(pin.Name, fmt.Sprint(pin.Shard)), "cause", problem.Detail(err),
+				"hint", "drover shard pin")
 		} else if err != nil {
 			return err
 		}
