@@ -30,6 +30,8 @@ const (
 	callSettings    = "backup.apply/1"   // []backup.Setting → backup.applied; to the leader
 	callNames       = "backup.names/1"   // backup.listPart → backup.listPart; to the leader
 	callPutNames    = "backup.put/1"     // backup.NamesPage → nothing; to the leader
+	callPutPins     = "backup.pins/1"    // backup.PinsPage → nothing; to the leader, from cluster version 15
+	callUndo        = "backup.undo/1"    // backup.undoRequest → nothing; likewise
 )
 
 // onlyRestore asks for a Survey with nothing but its Restore.
@@ -97,6 +99,8 @@ func NewService(
 	mux.Handle(callSettings, rpc.Decoded(s.serveSettings))
 	mux.Handle(callNames, rpc.Decoded(s.serveNames))
 	mux.Handle(callPutNames, rpc.Decoded(s.servePutNames))
+	mux.Handle(callPutPins, rpc.Decoded(s.servePutPins))
+	mux.Handle(callUndo, rpc.Decoded(s.serveUndo))
 	mux.Handle(callKinds, s.serveKinds)
 	return s
 }
@@ -142,7 +146,7 @@ func (s *Service) restore(ctx context.Context, c Cluster, from io.Reader, only [
 			"nothing was restored, because %v", err)
 	}
 	file.Erase(purges)
-	r := &restore{cluster: c, file: file, only: only, applyStrategies: s.applyStrategies}
+	r := &restore{cluster: c, file: file, only: only, applyStrategies: s.applyStrategies, prepareUndo: s.prepareUndo}
 	err = r.run(ctx)
 	if err == nil {
 		s.log.Info("the restore has applied the later purges in this node's backup locations", "entities", file.Purged)
@@ -258,7 +262,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte
 		} else {
 			v = new(SurveyOf(state, known))
 			v.Settings, v.Latest = settingsOf(state, s.lease.TTL()), latestTime(state)
-			v.Strategies = strategiesOf(state)
+			v.Strategies, v.Pins = strategiesOf(state), pinsOf(state)
 		}
 	})
 	if v == nil { // the server has closed
