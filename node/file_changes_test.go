@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/service/deploy"
+	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/internal/testkit/bubble"
 )
@@ -271,6 +273,26 @@ func TestAStartSwapsToAChangedService(t *testing.T) {
 		assert.Equal(t, "two", a.runs(t))
 		a = editByRestart(f, a, func(c *Config) { c.Types[0].URL = three.url })
 		require.Eventually(t, func() bool { return a.runs(t) == "three" }, patience, poll)
+	})
+}
+
+func TestARestoreKeepsAWorkerSetting(t *testing.T) {
+	const name = "type.poller.worker.max_shards"
+	var file bytes.Buffer
+	start := func(t *testing.T) *member {
+		f := newFleet(t)
+		defer f.settled()
+		return f.start(f.withPoller("a"))
+	}
+	bubble.Run(t, "backup", func(t *testing.T) {
+		a := start(t)
+		a.clusterSet(t, name, "7")
+		require.NoError(t, a.backups.Backup(t.Context(), &file, true))
+	})
+	bubble.Run(t, "restore", func(t *testing.T) {
+		a := start(t)
+		require.NoError(t, backup.Restore(t.Context(), a.backups, &file))
+		a.keepsSettings(t, map[string]string{name: "7"})
 	})
 }
 

@@ -32,7 +32,7 @@ var Definitions = []Definition{
 		"Sequence updates ignored because a peer reported too many unknown senders.", nil},
 	{"drover_log_lines_dropped_total", "Log lines that were dropped, because the log was blocked or failed.", nil},
 	{"drover_audit_records_dropped_total", "Audit records that were not written to their destination.", nil},
-	{"drover_held", "1 while effects, alarms, feeds and scheduled backups are held after a restore.", nil},
+	{"drover_held", "1 while workers, effects, alarms, feeds and scheduled backups are held after a restore.", nil},
 	{"drover_erasure_pending_seconds", "How long this node's erasure has been unfinished; 0 if it is done.", nil},
 	{"drover_settings_differing", "Keys that should be the same in the nodes' files, and are not. Leader only.", nil},
 	{"drover_spans_exported_total", "Spans that the collector has accepted.", nil},

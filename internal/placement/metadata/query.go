@@ -239,7 +239,7 @@ func (s *State) CheckDrains(nodes []sharding.NodeID) Result {
 // Drops returns all tombstones, sorted by name.
 func (s *State) Drops() []protocol.Drop { return slices.Clone(s.drops) }
 
-// Held reports whether the cluster has paused its effects, alarms, feeds and scheduled backups.
+// Held reports whether the cluster has paused its workers, effects, alarms, feeds and scheduled backups.
 func (s *State) Held() bool { return s.held }
 
 // LostAt returns protocol.TypeDelta.LostAt of a type.

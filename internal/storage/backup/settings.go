@@ -91,6 +91,7 @@ func settingsOf(state *metadata.State, filedTTL time.Duration) []Setting {
 			})
 			others = append(others, s)
 		}
+		others = append(others, workerSettingsOf(state, name)...)
 		filed := 1
 		state.FiledRules(name, func(_ sharding.NodeID, g *protocol.RegionInfo) {
 			filed = max(filed, state.Type(name).FiledMinReplicas(g))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
+	"github.com/droverhq/drover/internal/config/workersettings"
 	"github.com/droverhq/drover/internal/datamodel/index/definition"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
@@ -125,6 +126,8 @@ func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordi
 		return nil, conflict("", "the type has entities or names in this cluster")
 	case present != "" && !s.replaces(state, present):
 		return nil, errOwnValue
+	case s.isOfWorkers():
+		return s.workerRequest()
 	case s.isProjection():
 		if _, err := definition.Parse(s.Key, s.Value); err != nil && s.Value != "" {
 			return nil, conflict("", "%v", err)
@@ -164,6 +167,8 @@ func (s Setting) filedValues(state *metadata.State) (values []string) {
 		switch {
 		case s.isProjection():
 			filed = state.Projections(s.Type).Find(s.Key).Filed
+		case s.isOfWorkers() && g.Workers != nil:
+			filed = workersettings.Values(g.Workers)[s.Key]
 		case s.Key == KeyShards:
 			filed = strconv.Itoa(int(g.NumShards))
 		case s.Key == keyMinReplicas:
@@ -193,6 +198,9 @@ func (s Setting) raisesDefault(state *metadata.State) (raises bool) {
 
 // valueIn returns the value that the setting has in a cluster.
 func (s Setting) valueIn(state *metadata.State) (value string, known bool) {
+	if s.isOfWorkers() {
+		return s.workerValueIn(state)
+	}
 	switch s.Key {
 	case keyLeaseTTL:
 		return leaseTTL(state).String(), true

@@ -57,7 +57,7 @@ func (s *Service) prepareUndo(ctx context.Context, h *Head, only []sharding.Type
 		}
 		if err := s.undo(ctx, request, strategies); err != nil {
 			s.log.Warn("some settings of the refused restore stay in force", "error", err,
-				"hint", "see drover cluster settings and drover strategy list")
+				"hint", "see drover cluster set and drover strategy list")
 		}
 	}
 }
@@ -73,7 +73,7 @@ func (s *Service) undo(ctx context.Context, request undoRequest, strategies []pr
 	}
 	body, err := cbor.Marshal(request)
 	if err == nil {
-		_, err = s.calls.CallLeader(ctx, callUndo, body, rpc.Policy{Idempotent: true, Check: "drover cluster settings"})
+		_, err = s.calls.CallLeader(ctx, callUndo, body, rpc.Policy{Idempotent: true, Check: "drover cluster set"})
 	}
 	return errors.Join(append(errs, err)...)
 }
