@@ -49,6 +49,7 @@
 //   - The leadership watcher compares Raft's state and term with what the machine was last told, and sends the ticks.
 //   - The forwarder passes the requests of other servers to Raft.
 //   - The reconciler, on the leader, changes the configuration one step at a time (reconcile.go).
+//   - The compactor takes a snapshot when the log has grown by many bytes (compaction.go).
 //   - The marker records how much of the log is on disk (mark.go).
 //   - One goroutine for each replication pipeline reads its responses (pipeline.go).
 //

@@ -44,6 +44,7 @@ func (f fsm) ApplyBatch(logs []*raft.Log) []any {
 			}
 			f.p.step(coordinator.Committed{Index: l.Index, Term: l.Term, Entry: e, More: i < last})
 			f.p.applied.Store(l.Index)
+			f.p.compaction.count(l)
 		}
 	}})
 	if queued {

@@ -51,11 +51,13 @@ func (t addressed) AppendEntriesPipeline(id raft.ServerID, a raft.ServerAddress)
 		return nil, err
 	}
 	pipeline = withholdingPipeline{newBufferedPipeline(pipeline), id, t.awaitCommit}
-	return resigningPipeline{countedPipeline{pipeline, id, t.transfers}, t.resignation}, nil
+	pipeline = resigningPipeline{countedPipeline{pipeline, id, t.transfers}, t.resignation}
+	return shorteningPipeline{pipeline}, nil
 }
 
 func (t addressed) AppendEntries(id raft.ServerID, a raft.ServerAddress, q *raft.AppendEntriesRequest,
 	r *raft.AppendEntriesResponse) error {
+	shorten(q)
 	return t.sendWithRetry(id, q, r, func() error {
 		if err := cmp.Or(t.awaitCommit(id, q), t.resignation.err()); err != nil {
 			return err

@@ -117,6 +117,7 @@ type Plane struct {
 	inbound       inbound
 	transfers     transfers
 	confirmations confirmations
+	compaction    compaction
 	configured    configuration
 	votersAt      uint64       // owner only: the index of the configuration that the machine knows
 	handovers     atomic.Int32 // leadership transfers in progress
@@ -184,6 +185,7 @@ func Open(cfg Config) (*Plane, error) {
 		configLock: make(chan struct{}, 1),
 		readyAt:    map[sharding.Incarnation]time.Time{},
 		quiet:      make(chan struct{}),
+		compaction: compaction{due: make(chan struct{}, 1)},
 	}
 	p.open.Store(1)
 	p.election.base = cfg.Heartbeat
@@ -232,6 +234,7 @@ func Open(cfg Config) (*Plane, error) {
 	p.disk.run()
 	p.inbound.raft.Store(p.raft)
 	p.wg.Go(func() { p.inbound.forward(trans.NetworkTransport.Consumer()) })
+	p.wg.Go(p.compact)
 	p.wg.Add(3)
 	go p.propose()
 	go p.watchLeadership()
@@ -304,17 +307,10 @@ func (p *Plane) newRaft(rc *raft.Config, snaps raft.SnapshotStore, trans raft.Tr
 			err = fmt.Errorf("raft cannot start from the data in %s: %w; %s", p.cfg.Dir, err, nextStep(err))
 		}
 	}()
-	log, err := raft.NewLogCache(cachedEntries, unwrittenGuard{staleTailGuard{p.log, p.snaps}, p})
-	if err != nil {
-		return nil, err
-	}
+	log := &logCache{LogStore: unwrittenGuard{staleTailGuard{p.log, p.snaps}, p}}
 	stable := fencedTerms{&orderedVotes{StableStore: timedVotes{p.log, &p.election}}, &p.inbound}
 	return raft.NewRaft(rc, fsm{p}, log, stable, snaps, trans)
 }
-
-// cachedEntries is how many of the newest entries stay in memory. A leader reads each entry once for each other server,
-// and a follower once to apply it. Each shard that moves has an entry, and a thousand move at once.
-const cachedEntries = 2048
 
 // nextStep returns the advice for an error of the log's files.
 func nextStep(err error) string {
