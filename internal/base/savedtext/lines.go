@@ -17,8 +17,8 @@ type Line struct {
 	Err    error  // why there is no Text; the lines after it are not affected
 }
 
-// Lines yields the lines of a stream in any encoding that UTF8 accepts. A line of more than limit bytes is skipped, and
-// has an Err. An error of the stream is the last element.
+// Lines yields the lines of a stream in any encoding that UTF8 accepts. A line of more than limit bytes has an Err, which
+// does not wait for the line's end. An error of the stream is the last element.
 func Lines(from io.Reader, limit int) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
 		saved := bufio.NewReaderSize(from, 64<<10)
@@ -31,7 +31,8 @@ func Lines(from io.Reader, limit int) iter.Seq2[Line, error] {
 		r := bufio.NewReader(NewReader(saved))
 		for number, last := 1, false; !last; number++ {
 			raw, tooLong, err := nextLine(r, limit+len(mark+"\r\n"))
-			if last = errors.Is(err, io.EOF); err != nil && !last {
+			last = errors.Is(err, io.EOF)
+			if err != nil && !last && !errors.Is(err, bufio.ErrBufferFull) {
 				yield(Line{Number: number}, err)
 				return
 			}
@@ -42,21 +43,39 @@ func Lines(from io.Reader, limit int) iter.Seq2[Line, error] {
 			if (len(line.Text) > 0 || line.Err != nil) && !yield(line, nil) {
 				return
 			}
+			if !errors.Is(err, bufio.ErrBufferFull) {
+				continue
+			}
+			err = skipLine(r)
+			if err != nil {
+				if !errors.Is(err, io.EOF) {
+					yield(Line{Number: number}, err)
+				}
+				return
+			}
 		}
 	}
 }
 
-// nextLine returns the bytes up to the next line feed, and io.EOF with the last of them. It drops those of a line of
-// more than limit bytes.
+func skipLine(r *bufio.Reader) error {
+	for {
+		if _, err := r.ReadSlice('\n'); !errors.Is(err, bufio.ErrBufferFull) {
+			return err
+		}
+	}
+}
+
+// nextLine returns the bytes up to the next line feed, and io.EOF with the last of them. It gives up after more than
+// limit bytes, with bufio.ErrBufferFull if the line goes on.
 func nextLine(r *bufio.Reader, limit int) (raw []byte, tooLong bool, err error) {
 	for {
 		part, err := r.ReadSlice('\n')
 		raw = append(raw, part...)
 		if len(raw) > limit {
-			raw, tooLong = raw[:0], true
+			return nil, true, err
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
-			return raw, tooLong, err
+			return raw, false, err
 		}
 	}
 }
