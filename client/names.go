@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"iter"
 	"net/http"
 	"net/url"
@@ -11,11 +12,35 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// NamedShard is a shard of a type with worker.named.
+// NamedShard is a shard of a type with worker.named. A put keeps the fields that are empty here.
 type NamedShard struct {
 	Name    string          `json:"name"`
-	Data    json.RawMessage `json:"data,omitempty"`    // empty for null, or if the token may not edit
+	Data    json.RawMessage `json:"data,omitempty"`    // a list leaves it empty for null, or if the token may not edit
 	Require string          `json:"require,omitempty"` // a selector that its worker must match
+	Paused  bool            `json:"paused,omitempty"`  // a put pauses it, so that a new shard does not start
+
+	// With these, a put removes the shard's data or rule if the field is empty.
+	ClearData    bool `json:"-"`
+	ClearRequire bool `json:"-"`
+}
+
+// shardPut is a NamedShard as it is sent: an absent field is kept, and null clears it.
+type shardPut struct {
+	NamedShard
+	Require json.RawMessage `json:"require,omitempty"`
+}
+
+func (s NamedShard) put() shardPut {
+	put, null := shardPut{NamedShard: s}, json.RawMessage("null")
+	if s.ClearData && len(s.Data) == 0 {
+		put.Data = null
+	}
+	if s.Require != "" {
+		put.Require, _ = json.Marshal(s.Require) // every string can be encoded
+	} else if s.ClearRequire {
+		put.Require = null
+	}
+	return put
 }
 
 // ShardStatus is a [NamedShard] with its placement.
@@ -27,10 +52,14 @@ type ShardStatus struct {
 	Failure string `json:"failure"` // the latest, if it is failing
 }
 
-// PutShards creates named shards, or replaces their data and rules. Like the other edits, it changes all or none, and
-// returns before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
+// PutShards creates named shards, or changes the fields that they have. Like the other edits, it changes all or none,
+// and returns before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
 func (c *Client) PutShards(ctx context.Context, t sharding.TypeName, shards ...NamedShard) error {
-	return editShards(ctx, c, t, "put", shards)
+	puts := make([]shardPut, len(shards))
+	for k, shard := range shards {
+		puts[k] = shard.put()
+	}
+	return editShards(ctx, c, t, "put", puts)
 }
 
 // DeleteShards stops named shards, and removes them. It ignores unknown names.
@@ -48,10 +77,17 @@ func (c *Client) ResumeShards(ctx context.Context, t sharding.TypeName, names ..
 	return editShards(ctx, c, t, "resume", names)
 }
 
+// maxEditBody is what a node reads. It hangs up on a larger body, which may hide its refusal.
+const maxEditBody = 8 << 20
+
 func editShards[T any](ctx context.Context, c *Client, t sharding.TypeName, verb string, items []T) error {
 	body, err := encodeJSON(map[string][]T{verb: items})
 	if err != nil || len(items) == 0 {
 		return err
+	}
+	if len(body) > maxEditBody {
+		return fmt.Errorf("%w: the edit has %d bytes, and a node takes 1 MiB of names, data and rules: divide it",
+			sharding.ErrBadMessage, len(body))
 	}
 	path := "/shards/" + segment(string(t))
 	r := request{method: http.MethodPatch, body: body}
@@ -81,6 +117,9 @@ func parseShardPage(body []byte) *shardPage {
 	var p shardPage
 	if json.Unmarshal(body, &p) != nil || p.Shards == nil {
 		return nil
+	}
+	for k := range p.Shards {
+		p.Shards[k].NamedShard.Paused = p.Shards[k].Paused
 	}
 	return &p
 }

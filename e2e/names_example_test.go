@@ -63,6 +63,23 @@ func TestNamedWorkerProjects(t *testing.T) {
 	}
 }
 
+// A restart applies the edits of the file, and keeps the names that were put by hand.
+func TestDevKeepsTheNamesThatWerePut(t *testing.T) {
+	beside(t)
+	home := filepath.Join(t.TempDir(), "camera")
+	cli(t, "worker", "new", home, "--lang", "shell", "--named")
+	s := startDev(t, home, 1)
+	s.awaitRunningNames("camera", 6)
+	cli(t, "shard", "put", "camera", "mine", "--address", s.http)
+	s.interrupt()
+
+	s.save("camera.jsonl", `{"name":"new"}`)
+	s = startDev(t, home, 1)
+	s.await(`shard new starts`)
+	require.Equal(t, "{\"name\":\"mine\"}\n{\"name\":\"new\"}",
+		strings.TrimSpace(cli(t, "shard", "list", "camera", "--lines", "--address", s.http)))
+}
+
 // The commands encrypt a list with its backup, and count its names.
 func TestEncryptedBackupOfNames(t *testing.T) {
 	beside(t)
@@ -80,7 +97,7 @@ func TestEncryptedBackupOfNames(t *testing.T) {
 	require.Contains(t, cli(t, "cluster", "restore", file, "--check", "--identity", keyFile),
 		"camera, 6 names: 1 paused, 0 pinned")
 
-	cli(t, "shard", "sync", "camera", os.DevNull, "--confirm", "--address", old.http)
+	cli(t, "shard", "sync", "camera", os.DevNull, "--delete", "--confirm", "--address", old.http)
 	cli(t, "cluster", "restore", file, "--identity", keyFile, "--type", "camera", "--address", old.http)
 	require.Contains(t, cli(t, "shard", "list", "camera", "--state", "paused", "--address", old.http), "oslo")
 }
@@ -138,7 +155,7 @@ func TestNamesPage(t *testing.T) {
 	db.SQL(block("CREATE TABLE") + "INSERT INTO connectors " +
 		"SELECT 'c' || i, 'https://' || i, i % 10 = 0, i % 25 = 0 FROM generate_series(1, 2000) i")
 	cli(t, "worker", "new", home, "--lang", "python", "--named")
-	files := map[string]string{"node.toml": block("[[type]]"), "sync.sh": block("rows="), "worker.py": block("import")}
+	files := map[string]string{"node.toml": block("[[type]]"), "sync.sh": block("psql"), "worker.py": block("import")}
 	require.Less(t, strings.Count(files["node.toml"]+files["sync.sh"]+files["worker.py"], "\n"), 25)
 	files["connector.py"] = "def poll(name, url, epoch):\n    if name == 'c7': print('polled', url)\n    return 10\n"
 	for name, text := range files {

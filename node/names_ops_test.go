@@ -82,9 +82,9 @@ func testOperatingNames(t *testing.T) {
 		return operate(t, b, spec.EditNames, r)
 	}
 
-	assert.Equal(t, 4, edit(spec.EditRequest{Pause: []string{"idle"}, Put: []spec.NameItem{
-		{Name: "lost", Require: "zone=nowhere"}, {Name: odd, Data: []byte(`{"z":1, "a":"secret"}`)}, {Name: "idle"},
-		{Name: "7"},
+	assert.Equal(t, 4, edit(spec.EditRequest{Pause: []string{"idle"}, Put: []spec.NamePut{
+		{Name: "lost", Require: spec.Some("zone=nowhere")}, {Name: odd, Data: []byte(`{"z":1, "a":"secret"}`)},
+		{Name: "idle"}, {Name: "7"},
 	}}).Created)
 	row := await(odd, spec.NameRunning)
 	assert.Equal(t, `{"a":"secret","z":1}`, string(row.Data))
@@ -119,7 +119,7 @@ func testOperatingNames(t *testing.T) {
 	why := operate(t, b, spec.MoveName, place)
 	assert.Equal(t, []any{odd, spec.NameRunning, place.Node}, []any{why.Name, why.Status, why.Pinned})
 
-	typo := spec.EditRequest{Type: "poller", Put: []spec.NameItem{{Name: "new"}}, Pause: []string{"typo"}}
+	typo := spec.EditRequest{Type: "poller", Put: []spec.NamePut{{Name: "new"}}, Pause: []string{"typo"}}
 	assert.Equal(t, problem.UnknownShard, refusalOf(t, b, spec.EditNames, typo).Kind())
 	assert.Empty(t, list(spec.NamesQuery{Name: new("new")}).Shards, "an edit is atomic")
 	for _, refusal := range []*client.Error{
@@ -132,7 +132,7 @@ func testOperatingNames(t *testing.T) {
 	}
 
 	assert.Equal(t, spec.EditView{Created: 1, Changed: 1, Deleted: 2, Missing: []string{"typo"}}, edit(spec.EditRequest{
-		Put: []spec.NameItem{{Name: "broken"}, {Name: "idle"}}, Delete: []string{"7", "lost", "typo"},
+		Put: []spec.NamePut{{Name: "broken"}, {Name: "idle"}}, Delete: []string{"7", "lost", "typo"},
 		Pause: []string{odd},
 	}))
 	await(odd, spec.NamePaused)

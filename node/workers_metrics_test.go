@@ -71,7 +71,7 @@ func TestNamesWithoutAWorkerAreCountedByCause(t *testing.T) {
 				fmt.Sprint(`drover_shards_unallocated{type="poller"} `, unallocated))
 		}
 		put := func(name, rule string) {
-			items := []spec.NameItem{{Name: name, Require: rule}}
+			items := []spec.NamePut{{Name: name, Require: spec.Some(rule)}}
 			operate(t, a, spec.EditNames, spec.EditRequest{Type: "poller", Put: items})
 		}
 		await(0, 0, 0)

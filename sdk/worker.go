@@ -30,7 +30,8 @@ var workerTests = map[string]string{
 // withNames turns the templates' numbers into names and data.
 var withNames = strings.NewReplacer(
 	"12 shards", "the names in `__NAME__.jsonl`",
-	"Kill a worker,", "`drover dev` follows that file. Elsewhere, run `drover shard sync __NAME__ __NAME__.jsonl`.\n\n"+
+	"Kill a worker,", "`drover dev` follows that file. Elsewhere, run `drover shard sync __NAME__ __NAME__.jsonl "+
+		"--delete`.\n\n"+
 		"Kill a worker,",
 	// Go
 	`%d starts with epoch %d", shard.ID(),`, `%s starts with %s and epoch %d", shard.Name(), shard.Data(),`,

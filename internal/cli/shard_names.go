@@ -33,9 +33,9 @@ func checkNameArgs(names ...string) error {
 func newShardPutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put TYPE NAME",
-		Short: "Create or replace a shard of a named type",
-		Long: `Create a shard of a named type, or replace both its data and its rule: what you omit is removed. New
-data restarts the shard. A paused shard stays paused.
+		Short: "Create or change a shard of a named type",
+		Long: `Create a shard of a named type, or change it. What you omit is kept: --data null removes the data, and
+--require '' the rule. New data restarts the shard.
 
 The data is stored in the Raft log, so pass the name of a secret, never a secret.`,
 		Example: `  drover shard put camera gate-3 --data '{"url":"rtsp://10.0.0.3/live"}' --require site=oslo`,
@@ -44,19 +44,26 @@ The data is stored in the Raft log, so pass the name of a secret, never a secret
 	command.CompleteArgs(cmd, -1, command.CompleteTypes, command.CompleteShards)
 	data := cmd.Flags().String("data", "", "the shard's data as `JSON`, or - to read it from standard input")
 	require := cmd.Flags().String("require", "", "run it only on workers that match this `SELECTOR`")
+	paused := cmd.Flags().Bool("paused", false, "pause it, so that a new shard does not start")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
-		it := spec.NameItem{Name: args[1], Require: *require}
+		it := spec.NamePut{Name: args[1]}
+		if cmd.Flags().Changed("require") {
+			it.Require = spec.Some(*require)
+		}
+		if cmd.Flags().Changed("paused") {
+			it.Paused = spec.Some(*paused)
+		}
 		if cmd.Flags().Changed("data") {
 			it.Data, err = readJSONArg(cmd, "data", *data)
 		}
 		if err != nil {
 			return err
 		}
-		if err := it.Normalize(); err != nil {
+		if _, _, err := it.Split(); err != nil {
 			return command.UsageError(err, "")
 		}
-		r := spec.EditRequest{Type: sharding.TypeName(args[0]), Put: []spec.NameItem{it}}
+		r := spec.EditRequest{Type: sharding.TypeName(args[0]), Put: []spec.NamePut{it}}
 		v, err := client.Call(cmd.Context(), c, spec.EditNames, r)
 		if err != nil {
 			return err
@@ -137,7 +144,7 @@ func newShardListCommand() *cobra.Command {
 		Long: `List the shards of a named type, sorted by name. NOTE says why a shard waits, and how it has failed
 last. --json includes the data if the token may edit the type.
 
---lines prints the name, data and rule of each shard as JSON Lines, which drover shard sync reads.`,
+--lines prints the name, data, rule and pause of each shard as JSON Lines, which drover shard sync reads.`,
 		Example: "  drover shard list camera --state waiting\n  drover shard list camera --lines > cameras.jsonl",
 		Args:    command.Wants("TYPE"),
 	}
@@ -173,15 +180,19 @@ last. --json includes the data if the token may edit the type.
 var errNoData = command.WithHint(errors.New("this token may not read the data of shards, or edit them"),
 	"use the admin token, or a client token that may write")
 
-// allNames reads all pages. The totals are those of the last one.
+// allNames reads all pages. The totals are those of the last one. The revision is that of the first, so that it is
+// outdated if the list has changed meanwhile.
 func allNames(ctx context.Context, c *client.Client, q spec.NamesQuery) (spec.NamesView, error) {
 	q.Limit = spec.MaxNamesPage
-	all := []spec.NameView{}
+	all, revision := []spec.NameView{}, ""
 	for {
 		v, err := client.Call(ctx, c, spec.Names, q)
 		all = append(all, v.Shards...)
+		if q.After == "" {
+			revision = v.Revision
+		}
 		if err != nil || v.Next == "" {
-			v.Shards = all
+			v.Shards, v.Revision = all, revision
 			return v, err
 		}
 		q.After = v.Next
@@ -191,7 +202,11 @@ func allNames(ctx context.Context, c *client.Client, q spec.NamesQuery) (spec.Na
 func writeNameLines(w io.Writer, shards []spec.NameView) error {
 	out := bufio.NewWriter(w)
 	for _, s := range shards {
-		line, err := codec.JSON(nil, s.NameItem)
+		it := syncItem{NameItem: s.NameItem}
+		if s.Paused {
+			it.Paused = new(true)
+		}
+		line, err := codec.JSON(nil, it)
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"maps"
@@ -17,13 +16,23 @@ import (
 // rules then do not, the changes are ordered so that they free one old rule after the other.
 
 // syncStep replaces an item. A creation has no old name, and a deletion no new one.
-type syncStep struct{ old, new spec.NameItem }
+type syncStep struct {
+	old, new spec.NameItem
+	paused   spec.Optional[bool] // absent unless the pause changes
+}
 
 func (s syncStep) growth() int {
 	return len(s.new.Name) + len(s.new.Data) - len(s.old.Name) - len(s.old.Data)
 }
 
-func (s syncStep) size() int { return cmp.Or(s.new.Size(), len(s.old.Name)) }
+// cost returns what the step counts towards the limits of an edit. A change of the pause repeats the name.
+func (s syncStep) cost() (names, bytes int) {
+	bytes = cmp.Or(s.new.Size(), len(s.old.Name))
+	if s.paused.Present {
+		return 2, bytes + len(s.new.Name)
+	}
+	return 1, bytes
+}
 
 // listUsage is what a list uses of the limits.
 type listUsage struct {
@@ -50,30 +59,35 @@ func (u listUsage) after(steps []syncStep) listUsage {
 }
 
 // planSync returns the edits that turn a list into the wanted one.
-func planSync(list spec.NamesView, wanted []spec.NameItem) ([]spec.EditRequest, syncReport, error) {
+func planSync(list spec.NamesView, wanted []syncItem) ([]spec.EditRequest, syncReport, error) {
 	report := syncReport{Created: []string{}, Changed: []string{}, Deleted: []string{}}
-	before, present := listUsage{list.Bytes, map[string]int{}}, make(map[string]spec.NameItem, len(list.Shards))
+	before, present := listUsage{list.Bytes, map[string]int{}}, make(map[string]spec.NameView, len(list.Shards))
 	for _, s := range list.Shards {
-		present[s.Name] = s.NameItem
+		present[s.Name] = s
 		before.rules[s.Require]++
 	}
 	delete(before.rules, "")
 	var deletions, changes, creations []syncStep
-	slices.SortFunc(wanted, func(a, b spec.NameItem) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(wanted, func(a, b syncItem) int { return cmp.Compare(a.Name, b.Name) })
 	for _, it := range wanted {
 		old, exists := present[it.Name]
 		delete(present, it.Name)
+		step := syncStep{old: old.NameItem, new: it.NameItem}
+		if it.Paused != nil && *it.Paused != old.Paused {
+			step.paused = spec.Some(*it.Paused)
+		}
 		switch {
 		case !exists:
-			creations, report.Created = append(creations, syncStep{new: it}), append(report.Created, it.Name)
-		case old.Require != it.Require || !bytes.Equal(old.Data, it.Data):
-			changes, report.Changed = append(changes, syncStep{old, it}), append(report.Changed, it.Name)
+			creations, report.Created = append(creations, step), append(report.Created, it.Name)
+		case step.paused.Present || !old.Shard().Equal(it.Shard()):
+			changes, report.Changed = append(changes, step), append(report.Changed, it.Name)
 		default:
 			report.Unchanged++
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(present)) {
-		deletions, report.Deleted = append(deletions, syncStep{old: present[name]}), append(report.Deleted, name)
+		deletions = append(deletions, syncStep{old: present[name].NameItem})
+		report.Deleted = append(report.Deleted, name)
 	}
 
 	final := before.after(slices.Concat(deletions, changes, creations))
@@ -119,12 +133,16 @@ func planSync(list spec.NamesView, wanted []spec.NameItem) ([]spec.EditRequest, 
 // packEdits divides steps into the longest edits after which the list is within its limits, or reports false.
 func packEdits(t sharding.TypeName, u listUsage, steps []syncStep) (edits []spec.EditRequest, fits bool) {
 	for len(steps) > 0 {
-		end, size, trial := 0, 0, u.after(nil)
-		for k, s := range steps[:min(len(steps), protocol.MaxEditNames)] {
-			size += s.size()
+		end, names, size, trial := 0, 0, 0, u.after(nil)
+		for k, s := range steps {
+			moreNames, moreBytes := s.cost()
+			names += moreNames
+			size += moreBytes
+			if names > protocol.MaxEditNames || size > protocol.MaxEditBytes {
+				break
+			}
 			trial.apply(s)
-			if size <= protocol.MaxEditBytes && trial.bytes <= protocol.MaxNameBytes &&
-				len(trial.rules) <= protocol.MaxSelectors {
+			if trial.bytes <= protocol.MaxNameBytes && len(trial.rules) <= protocol.MaxSelectors {
 				end = k + 1
 			}
 		}
@@ -136,7 +154,9 @@ func packEdits(t sharding.TypeName, u listUsage, steps []syncStep) (edits []spec
 			if s.new.Name == "" {
 				r.Delete = append(r.Delete, s.old.Name)
 			} else {
-				r.Put = append(r.Put, s.new)
+				put := s.new.Put()
+				put.Paused = s.paused
+				r.Put = append(r.Put, put)
 			}
 		}
 		edits, u, steps = append(edits, r), u.after(steps[:end]), steps[end:]

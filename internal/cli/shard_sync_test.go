@@ -17,18 +17,21 @@ func TestSyncReadsSavedText(t *testing.T) {
 	const text = "{\"name\":\"a\",\"data\":{\"z\":1.0, \"a\":2},\"require\":null}\r\n\r\n{\"name\":\"b\",\"data\":null}"
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
 	for _, input := range []string{text, "\ufeff" + text, utf16} {
-		items, err := readNameLines(strings.NewReader(input), "")
+		read, err := readSyncInput(strings.NewReader(input), "")
 		require.NoError(t, err)
-		assert.Equal(t, []spec.NameItem{{Name: "a", Data: []byte(`{"a":2,"z":1.0}`)}, {Name: "b"}}, items)
+		first := spec.NameItem{Name: "a", Data: []byte(`{"a":2,"z":1.0}`)}
+		assert.Equal(t, []syncItem{{NameItem: first}, {NameItem: spec.NameItem{Name: "b"}}}, read.items)
 	}
 	for _, bad := range []string{
 		`{"name":"a"}`, `{"name":"b`, `{"name":"b","url":1}`, `{"name":7}`, `{}`, `null`, `[]`,
-		`{"name":"b","name":"c"}`,
+		`{"name":"b","name":"c"}`, `{"name":"b","paused":1}`,
 		`{"name":"b","require":"=="}`, `{"name":"b","data":"` + strings.Repeat("x", protocol.MaxShardData) + `"}`,
-		`{"name":"b"` + strings.Repeat(" ", maxSyncLine) + `}`,
+		`{"name":"b"` + strings.Repeat(" ", maxSyncItem) + `}`,
 	} {
-		_, err := readNameLines(strings.NewReader("{\"name\":\"a\"}\n"+bad), "")
-		assert.ErrorContains(t, err, "line 2", "%.40s", bad)
+		_, err := readSyncInput(strings.NewReader("{\"name\":\"a\"}\n"+bad), "")
+		require.ErrorContains(t, err, "line 2", "%.40s", bad)
+		_, err = readSyncInput(strings.NewReader("[{\"name\":\"a\"},\n"+bad+"]"), "")
+		require.ErrorContains(t, err, "line 2", "%.40s", bad)
 	}
 }
 
@@ -45,11 +48,12 @@ func TestSyncStaysWithinLimits(t *testing.T) {
 	}
 	none, old := func(int) int { return 0 }, ruled(func(k int) string { return fmt.Sprint("old=", k%64) })
 	for name, c := range map[string]struct {
-		n        int
-		from, to items
-		refused  bool
+		n               int
+		from, to        items
+		paused, refused bool
 	}{
 		"a full list is replaced": {n: sharding.MaxShards, from: sized("a", none), to: sized("b", none)},
+		"all are paused":          {n: 20_000, from: old, to: old, paused: true},
 		"the data changes sides": {
 			n: 8000, from: sized("", func(k int) int { return k / 4000 * 4096 }),
 			to: sized("", func(k int) int { return (1 - k/4000) * 4096 }),
@@ -66,10 +70,11 @@ func TestSyncStaysWithinLimits(t *testing.T) {
 		"too much data": {n: 4096, from: old, to: sized("", func(int) int { return 4096 }), refused: true},
 	} {
 		list, present := spec.NamesView{Total: c.n, MaxNames: c.n}, map[string]spec.NameItem{}
-		var wanted []spec.NameItem
+		var wanted []syncItem
 		for k := range c.n {
 			it := c.from(k)
-			list.Shards, wanted = append(list.Shards, spec.NameView{NameItem: it}), append(wanted, c.to(k))
+			list.Shards = append(list.Shards, spec.NameView{NameItem: it})
+			wanted = append(wanted, syncItem{NameItem: c.to(k), Paused: &c.paused})
 			list.Bytes, present[it.Name] = list.Bytes+len(it.Name)+len(it.Data), it
 		}
 		edits, _, err := planSync(list, wanted)
@@ -79,7 +84,10 @@ func TestSyncStaysWithinLimits(t *testing.T) {
 			for _, gone := range e.Delete {
 				delete(present, gone)
 			}
-			for _, it := range e.Put {
+			require.NoError(t, e.Check(nil), name)
+			require.LessOrEqual(t, len(e.Edit.Names()), protocol.MaxEditNames, name)
+			for _, put := range e.Edit.Put {
+				it := spec.NameItem{Name: put.Name, Data: put.Data, Require: put.Require}
 				if present[it.Name].Name == "" {
 					numbers++
 				}

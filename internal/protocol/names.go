@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -40,6 +41,34 @@ type NamedShard struct {
 	Require string `cbor:"2,keyasint,omitempty"` // a selector; empty permits every worker
 }
 
+// NameFields is a set of the fields of a NamedShard. A further field needs a constant, and its place in Copy, Equal and
+// Size.
+type NameFields uint8
+
+// The fields that a put may keep.
+const (
+	NameData NameFields = 1 << iota
+	NameRequire
+)
+
+// Copy takes some fields from another item.
+func (n *NamedShard) Copy(fields NameFields, from NamedShard) {
+	if fields&NameData != 0 {
+		n.Data = from.Data
+	}
+	if fields&NameRequire != 0 {
+		n.Require = from.Require
+	}
+}
+
+// Equal reports whether two normalized items are the same.
+func (n NamedShard) Equal(other NamedShard) bool {
+	return n.Name == other.Name && n.Require == other.Require && bytes.Equal(n.Data, other.Data)
+}
+
+// Size returns what the item counts towards MaxEditBytes.
+func (n NamedShard) Size() int { return len(n.Name) + len(n.Data) + len(n.Require) }
+
 // EditNames changes the list of a named type, wholly or not at all. A name may be either put or deleted, and then
 // either paused or resumed. A put keeps a pause, and the deletion of an unknown name does nothing.
 type EditNames struct {
@@ -48,6 +77,35 @@ type EditNames struct {
 	Delete []string          `cbor:"2,keyasint,omitempty"`
 	Pause  []string          `cbor:"3,keyasint,omitempty"`
 	Resume []string          `cbor:"4,keyasint,omitempty"`
+}
+
+// Names returns the names of all lists.
+func (e *EditNames) Names() []string {
+	names := slices.Concat(e.Delete, e.Pause, e.Resume)
+	for _, put := range e.Put {
+		names = append(names, put.Name)
+	}
+	return names
+}
+
+// Size returns what the edit counts towards MaxEditBytes.
+func (e *EditNames) Size() (size int) {
+	for _, name := range slices.Concat(e.Delete, e.Pause, e.Resume) {
+		size += len(name)
+	}
+	for _, put := range e.Put {
+		size += put.Size()
+	}
+	return size
+}
+
+// EditOptions is what a request has beside its EditNames. The leader resolves it, so it is never in the log.
+type EditOptions struct {
+	// Keep has the fields that the put of a name leaves as they are.
+	Keep map[string]NameFields `cbor:"0,keyasint,omitempty"`
+	// Revision, unless it is empty, must be that of the names that begin with Prefix.
+	Revision string `cbor:"1,keyasint,omitempty"`
+	Prefix   string `cbor:"2,keyasint,omitempty"`
 }
 
 // CheckShardName says what is wrong with a name. Apply must not call it, because Go's Unicode tables change.
@@ -89,6 +147,11 @@ func normalizeData(data []byte) ([]byte, error) {
 	if !utf8.Valid(data) || !json.Valid(data) {
 		return nil, errors.New(`is not JSON in UTF-8: write it like {"url":"https://example.com"}`)
 	}
+	var compact bytes.Buffer
+	_ = json.Compact(&compact, data)                  // it is valid
+	if compact.Len() > maxEscapedBytes*MaxShardData { // decoding would take many times as much memory
+		return nil, errLargeData(compact.Len())
+	}
 	var value any
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
@@ -102,10 +165,16 @@ func normalizeData(data []byte) ([]byte, error) {
 	err = encoder.Encode(value)
 	data = bytes.TrimSpace(out.Bytes())
 	if len(data) > MaxShardData {
-		return nil, fmt.Errorf("has %d bytes, and the limit is %d: store it elsewhere, and pass its key", len(data),
-			MaxShardData)
+		return nil, errLargeData(len(data))
 	}
 	return data, err
+}
+
+// maxEscapedBytes is how long the escape of one byte can be in JSON.
+const maxEscapedBytes = len(`\u0000`)
+
+func errLargeData(size int) error {
+	return fmt.Errorf("has %d bytes, and the limit is %d: store it elsewhere, and pass its key", size, MaxShardData)
 }
 
 // ParseNameRule parses the Require of an item.

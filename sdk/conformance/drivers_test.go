@@ -172,6 +172,15 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 		return nil, c.TellRouter(ctx, id, map[string]int{"page": 1})
 	case "shard-put":
 		return nil, c.PutShards(ctx, "camera", client.NamedShard{Name: id, Data: []byte(`{"n":1}`), Require: "gpu"})
+	case "shard-fields":
+		return nil, c.PutShards(ctx, "camera", client.NamedShard{Name: "keep"},
+			client.NamedShard{Name: "clear", ClearData: true, ClearRequire: true},
+			client.NamedShard{Name: "pause", Paused: true})
+	case "shard-copy":
+		return nil, copyShardsInGo(ctx, c, id)
+	case "shard-large":
+		data := []byte(`"` + strings.Repeat("x", 32<<20) + `"`)
+		return nil, c.PutShards(ctx, "camera", client.NamedShard{Name: id, Data: data})
 	case "shard-delete":
 		return nil, c.DeleteShards(ctx, "camera", id)
 	case "shard-pause":

@@ -31,6 +31,7 @@ func TestOnlyEditorsSeeTheDataOfNames(t *testing.T) {
 	}
 	for _, body := range []string{
 		`{"put":[{"name":"gate"},{"name":"x"}]}`, `{"delete":["x"]}`, `{"pause":["x"]}`, `{"resume":["x"]}`,
+		`{"pause":["gate"],"revision":"1"}`,
 	} {
 		assert.Equal(t, 403, send(s, "PATCH", "/shards/counter", body, "Authorization", "Bearer writes").Code, body)
 	}
@@ -47,7 +48,10 @@ func TestEditsAreChecked(t *testing.T) {
 	}
 	for body, want := range map[string]int{
 		``: 400, `{}`: 400, `{"remove":["a"]}`: 400, `{"put":[{"name":"a","url":1}]}`: 400, `{"delete":[" a"]}`: 400,
-		`{"put":[{"name":"a","require":"=="}]}`: 400,
+		`{"put":[{"name":"a","require":"=="}]}`: 400, `{"put":[{"name":"a","require":1}]}`: 400,
+		`{"put":[{"name":"a","paused":"yes"}]}`: 400, `{"delete":["a"],"prefix":"a"}`: 400,
+		`{"put":[{"name":"a","data":null,"require":null,"paused":null}]}`: 200,
+		`{"put":[{}` + strings.Repeat(",{}", 500_000) + `]}`:              413,
 
 		puts(1, protocol.MaxShardData): 200, puts(1, protocol.MaxShardData+1): 400,
 		puts(256, 4095): 200, puts(256, 4096): 413,

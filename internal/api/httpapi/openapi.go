@@ -208,6 +208,9 @@ var (
 
 // of gives the schema of a type as encoding/json writes it.
 func (s schemas) of(t reflect.Type) object {
+	if other, has := reflect.Zero(t).Interface().(interface{ SchemaType() reflect.Type }); has {
+		return s.of(other.SchemaType())
+	}
 	switch {
 	case t == rawMessage:
 		return object{"type": "object"}
@@ -256,7 +259,7 @@ func (s schemas) of(t reflect.Type) object {
 func (s schemas) object(t reflect.Type) object {
 	properties, required := object{}, []string{}
 	for _, f := range reflect.VisibleFields(t) { // those of an embedded struct stand beside the others
-		if f.Anonymous {
+		if f.Anonymous || !f.IsExported() {
 			continue
 		}
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")

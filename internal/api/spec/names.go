@@ -2,9 +2,6 @@ package spec
 
 import (
 	"encoding/json"
-	"fmt"
-	"slices"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/base/problem"
@@ -169,6 +166,9 @@ type NamesView struct {
 	Total    int `json:"total,omitempty"`
 	Bytes    int `json:"bytes,omitempty"`
 	MaxNames int `json:"maxNames,omitempty"`
+	// Revision identifies the names with the prefix of the query, and all their fields. It is absent without the data,
+	// and in the reply about one name.
+	Revision string `json:"revision,omitempty"`
 	// WithData is false if the data is left out, on request or because the token may not edit.
 	WithData bool `json:"withData"`
 }
@@ -194,7 +194,7 @@ func (it NameItem) Shard() protocol.NamedShard {
 }
 
 // Size returns what the item counts towards protocol.MaxEditBytes.
-func (it NameItem) Size() int { return len(it.Name) + len(it.Data) + len(it.Require) }
+func (it NameItem) Size() int { return it.Shard().Size() }
 
 // NameView is a named shard.
 type NameView struct {
@@ -211,41 +211,6 @@ type NameView struct {
 	Failure  string          `json:"failure,omitempty"`
 }
 
-// EditRequest changes the list of a named type.
-type EditRequest struct {
-	Type   sharding.TypeName `path:"type,known" json:"-"`
-	Put    []NameItem        `json:"put,omitempty"`
-	Delete []string          `json:"delete,omitempty"`
-	Pause  []string          `json:"pause,omitempty"`
-	Resume []string          `json:"resume,omitempty"`
-}
-
-// Check implements Checker. It normalizes the items.
-func (r *EditRequest) Check(Types) error {
-	names := r.Confine(true)
-	if len(names) == 0 {
-		return badRequest("the edit has no names", EditNames.Body.Hint)
-	}
-	size := 0
-	for _, name := range slices.Concat(r.Delete, r.Pause, r.Resume) {
-		size += len(name)
-	}
-	for k := 0; k < len(r.Put) && len(names) <= protocol.MaxEditNames; k++ {
-		if err := r.Put[k].Normalize(); err != nil {
-			return badRequest(err.Error(), "")
-		}
-		size += r.Put[k].Size()
-	}
-	if len(names) > protocol.MaxEditNames || size > protocol.MaxEditBytes {
-		return &problem.Error{
-			Kind: problem.TooLarge, Hint: "divide it, or use drover shard sync",
-			Detail: fmt.Sprintf("an edit may have %d names, and %d bytes of names, data and rules",
-				protocol.MaxEditNames, protocol.MaxEditBytes),
-		}
-	}
-	return checkNames(names...)
-}
-
 func checkNames(names ...string) error {
 	for _, name := range names {
 		if err := protocol.CheckShardName(name); err != nil {
@@ -260,38 +225,3 @@ func (r *NameRequest) Check(Types) error { return checkNames(r.Name) }
 
 // Check implements Checker.
 func (r *PlaceNameRequest) Check(Types) error { return checkNames(r.Name) }
-
-// Confine implements Confiner.
-func (r *EditRequest) Confine(bool) []string {
-	return slices.Concat(r.putNames(), r.Delete, r.Pause, r.Resume)
-}
-
-func (r *EditRequest) putNames() []string {
-	names := make([]string, len(r.Put))
-	for k := range r.Put {
-		names[k] = r.Put[k].Name
-	}
-	return names
-}
-
-// AuditDetail implements AuditDetailer. It has the first name of each list, and no data.
-func (r *EditRequest) AuditDetail() string {
-	var parts []string
-	for k, names := range [...][]string{r.putNames(), r.Delete, r.Pause, r.Resume} {
-		verb := [...]string{"put", "delete", "pause", "resume"}[k]
-		if len(names) == 1 {
-			parts = append(parts, fmt.Sprintf("%s %q", verb, names[0]))
-		} else if len(names) > 1 {
-			parts = append(parts, fmt.Sprintf("%s %q and %d more", verb, names[0], len(names)-1))
-		}
-	}
-	return strings.Join(parts, ", ")
-}
-
-// EditView is the reply of PATCH /shards/{type}. It compares the edit with the list just before.
-type EditView struct {
-	Created int      `json:"created"`
-	Changed int      `json:"changed"` // by a put, a pause or a resume
-	Deleted int      `json:"deleted"`
-	Missing []string `json:"missing"` // the names in delete that the list did not have
-}

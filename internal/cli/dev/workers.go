@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -47,22 +46,6 @@ func (s *session) findWorker() error {
 		}
 	}
 	return nil
-}
-
-// syncNames makes the list of each named type equal to its file TYPE.jsonl, if that exists and has changed.
-func (s *session) syncNames(ctx context.Context) {
-	for _, t := range s.types {
-		path := filepath.Join(filepath.Dir(s.config), t.Name+".jsonl")
-		text, err := os.ReadFile(path)
-		if was, synced := s.synced[path]; !t.Worker.Named || err != nil || synced && was == string(text) {
-			continue
-		}
-		ok := s.change(ctx, "shard", "sync", "--confirm", "--", t.Name, path)
-		if ok {
-			s.synced[path] = string(text)
-			s.console.say("synced the names in %s", path)
-		}
-	}
 }
 
 // workerTask stands for the workers, whose sources are those beside the configuration.

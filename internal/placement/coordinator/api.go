@@ -347,6 +347,8 @@ type (
 		ID   uint64
 		Err  string
 		Code string // "" or one of the Code… constants
+
+		Edit *EditOutcome // of an EditNames that has succeeded
 	}
 	// Note tells of something that people want to see: events, log, metrics. Only the leader's machine makes notes.
 	Note struct {

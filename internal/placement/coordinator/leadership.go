@@ -16,6 +16,7 @@ type leadership struct {
 	elected bool               // raft says that this server leads
 	active  bool               // and the barrier has passed: it may act (I5)
 	pending map[uint64]pending // entries on their way through the log, by command number
+	edits   *editQueue         // nil before the first edit of names
 
 	outdated bool // the barrier has passed, but the cluster version is too old to act under: see outdated.go
 

@@ -6,19 +6,6 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// EditNames changes the list of a named type. Its items must be normalized. Even an edit that changes nothing gets an
-// entry, because only that shows that this server still leads.
-type EditNames struct{ Body protocol.EditNames }
-
-func (EditNames) request() {}
-
-func editEntry(s *metadata.State, q EditNames) (*protocol.Entry, Result) {
-	if r := s.CheckEdit(&q.Body); r.Code != "" {
-		return nil, r
-	}
-	return &protocol.Entry{Kind: protocol.KindEditNames, EditNames: &q.Body}, Result{}
-}
-
 // followEdit follows an entry that may have added numbers, before the shards that it has changed are reconciled.
 func (m *Machine) followEdit(t *metadata.Type) {
 	m.loads.Grow(t)

@@ -26,6 +26,10 @@ func (m *Machine) requested(ev Requested) {
 		answer(refuse(CodeNoCluster, "the cluster has not been created yet"))
 		return
 	}
+	if edit, is := ev.Request.(EditNames); is {
+		m.editRequested(ev.ID, edit)
+		return
+	}
 	e, r := m.entryFor(ev.Request)
 	if e == nil {
 		answer(r)
@@ -91,8 +95,6 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		return m.forget(q.Node)
 	case PinShard:
 		return m.pin(q)
-	case EditNames:
-		return editEntry(m.state, q)
 	case SwapStrategy:
 		return swapEntry(m.state, q)
 	case SetShadow:

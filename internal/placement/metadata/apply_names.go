@@ -10,12 +10,6 @@ import (
 
 // planEdit returns the items that an edit leaves of the names that it mentions, in its order, or else the refusal.
 func (t *Type) planEdit(e *protocol.EditNames) ([]*Item, Result) {
-	if !t.Named() {
-		return nil, t.refuseNames()
-	}
-	if r := checkEditSize(e); r.Code != "" {
-		return nil, r
-	}
 	var items []*Item
 	for _, put := range e.Put {
 		old := t.listedItem(put.Name)
@@ -61,18 +55,14 @@ func (t *Type) listedItem(name string) *Item {
 }
 
 func checkEditSize(e *protocol.EditNames) Result {
-	names, size := slices.Concat(e.Delete, e.Pause, e.Resume), 0
-	for _, name := range names {
-		size += len(name)
-	}
 	for _, put := range e.Put {
-		size += len(put.Name) + len(put.Data) + len(put.Require)
 		if put.Name == "" || len(put.Name) > protocol.MaxShardName || len(put.Data) > protocol.MaxShardData {
 			return refuse(CodeRefused, "%.40q needs a name of 1 to %d bytes, and at most %d bytes of data", put.Name,
 				protocol.MaxShardName, protocol.MaxShardData)
 		}
 	}
-	if n := len(names) + len(e.Put); n > protocol.MaxEditNames || size > protocol.MaxEditBytes {
+	n, size := len(e.Put)+len(e.Delete)+len(e.Pause)+len(e.Resume), e.Size()
+	if n > protocol.MaxEditNames || size > protocol.MaxEditBytes {
 		return refuse(CodeRefused, "the edit has %d names and %d bytes, and the limits are %d and %d: divide it, "+
 			"or use drover shard sync", n, size, protocol.MaxEditNames, protocol.MaxEditBytes)
 	}
@@ -144,16 +134,13 @@ func (t *Type) counted() uint32 {
 	return t.Goal()
 }
 
-// CheckEdit returns why an edit cannot be applied. The Code is empty if it can.
-func (s *State) CheckEdit(e *protocol.EditNames) Result {
-	t, r := s.FindType(e.Type)
-	if t != nil {
-		_, r = t.planEdit(e)
-	}
-	return r
-}
-
 func (t *Type) applyEditNames(e *protocol.EditNames) Result {
+	if !t.Named() {
+		return t.refuseNames()
+	}
+	if r := checkEditSize(e); r.Code != "" {
+		return r
+	}
 	items, r := t.planEdit(e)
 	if r.Code != "" {
 		return r
@@ -187,8 +174,7 @@ func (t *Type) applyEditNames(e *protocol.EditNames) Result {
 }
 
 func (it *Item) equal(other *Item) bool {
-	return it.Require == other.Require && it.Paused == other.Paused && it.Deleted == other.Deleted &&
-		bytes.Equal(it.Data, other.Data)
+	return it.Equal(other.NamedShard) && it.Paused == other.Paused && it.Deleted == other.Deleted
 }
 
 // followEdit stops a shard whose grant an edit has outdated. One with new data then returns to its owner.
@@ -231,6 +217,7 @@ func (t *Type) takeNumber() uint32 {
 	if x.lowest == t.numShards {
 		t.grow(min(t.numShards+t.numShards/16+firstNumbers, sharding.MaxShards))
 		t.items, x.classOf = Grown(t.items, t.numShards), Grown(x.classOf, t.numShards)
+		x.digests = Grown(x.digests, t.numShards)
 	}
 	return x.lowest
 }

@@ -48,6 +48,8 @@ type nameIndex struct {
 	wanted  int
 	bytes   int // of the listed names and their data
 
+	digests []itemDigest // by shard
+
 	classOf []uint8 // by shard: an index into classes
 	// The first class has no selector, and those without names are free. Their order differs between servers.
 	classes []Class
@@ -62,6 +64,7 @@ func (t *Type) Named() bool { return t.items != nil }
 func (t *Type) enableNames() {
 	t.items = make([]*Item, t.numShards)
 	t.names = nameIndex{numbers: map[string]uint32{}, classOf: make([]uint8, t.numShards), classes: make([]Class, 1)}
+	t.names.digests = make([]itemDigest, t.numShards)
 }
 
 // Item returns what occupies a number, or nil.
@@ -158,6 +161,7 @@ func (t *Type) setItem(i uint32, it *Item) {
 		delete(x.numbers, old.Name)
 	}
 	t.items[i], x.classOf[i] = it, 0
+	x.digests[i] = digestOf(it)
 	if it == nil {
 		x.lowest = min(x.lowest, i)
 		return

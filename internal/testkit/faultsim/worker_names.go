@@ -3,7 +3,6 @@ package faultsim
 import (
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
@@ -24,6 +23,8 @@ type worldNames struct {
 	lastHold map[string]hold
 	// stuck counts the names in quarantine, which need a permitted worker without other shards.
 	stuck int
+	// puts counts up, and gives each its data. So the data of a name never falls, unless a put was lost.
+	puts int
 }
 
 func (w *world) planNames() {
@@ -47,11 +48,19 @@ func (w *world) editNames() {
 			e.Resume = append(e.Resume, name)
 		default:
 			rule := []string{"", "", "zone=a", "zone=b"}[w.rng.IntN(4)]
-			data := strconv.Itoa(w.rng.IntN(2))
+			w.names.puts += w.rng.IntN(2)
+			data := fmt.Sprintf("1%04d", w.names.puts/8)
 			e.Put = append(e.Put, protocol.NamedShard{Name: name, Data: []byte(data), Require: rule})
 		}
 	}
 	w.ask(coordinator.EditNames{Body: e}, nil)
+	if len(e.Put) > 1 { // another rule, while the data that it must keep is not applied yet
+		put := protocol.NamedShard{Name: e.Put[0].Name, Require: e.Put[1].Require}
+		w.ask(coordinator.EditNames{
+			Body:    protocol.EditNames{Type: workerType, Put: []protocol.NamedShard{put}},
+			Options: protocol.EditOptions{Keep: map[string]protocol.NameFields{put.Name: protocol.NameData}},
+		}, nil)
+	}
 }
 
 // nameOf returns the name that an operator's request about a shard needs, or "".
@@ -68,6 +77,7 @@ func (w *world) followNames(s *metadata.State) {
 	if t == nil || !t.Named() {
 		return
 	}
+	w.judgeKeptData(t)
 	x.items, x.stuck = slices.Clone(t.Items()), 0
 	for i, r := range w.workers.owners {
 		it, g := x.items[i], workerapi.Grant{uint64(i), uint64(r.Epoch)}
@@ -87,6 +97,17 @@ func (w *world) followNames(s *metadata.State) {
 			w.fail("I46", "%v runs %s with the data %s, and not %s", r.Owner, it.Name, first.Data, it.Data)
 		case it.Require != "" && it.Require != "zone="+zone:
 			w.fail("I46", "%v in zone %s runs %+v", r.Owner, zone, it)
+		}
+	}
+}
+
+// judgeKeptData checks that an entry has not undone the data of an earlier put.
+func (w *world) judgeKeptData(t *metadata.Type) {
+	for i, old := range w.names.items {
+		it := t.Item(uint32(i))
+		stillListed := old != nil && it != nil && it.Name == old.Name && !it.Deleted
+		if stillListed && string(it.Data) < string(old.Data) {
+			w.fail("I46", "the data of %s goes back from %s to %s", it.Name, old.Data, it.Data)
 		}
 	}
 }

@@ -53,6 +53,13 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
             return list(threads.map(lambda _: client.ask("other", "a", "add", 1, timeout=timeout), range(20)))
     if op == "shard-list":
         return [[s.name, s.data, s.state, s.owner] for s in client.list_shards("camera", prefix=id)]
+    if op == "shard-fields":
+        shards = NamedShard("keep"), NamedShard("clear", None, None), NamedShard("pause", paused=True)
+        return client.put_shards("camera", *shards, timeout=timeout)
+    if op == "shard-copy":
+        return client.put_shards("camera", *client.list_shards("camera", prefix=id), timeout=timeout)
+    if op == "shard-large":
+        return client.put_shards("camera", NamedShard(id, "x" * (32 << 20)), timeout=timeout)
     if op.startswith("shard-"):
         item = NamedShard(id, {"n": 1}, "gpu") if op == "shard-put" else id
         return getattr(client, op.removeprefix("shard-") + "_shards")("camera", item, timeout=timeout)

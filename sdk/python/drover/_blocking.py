@@ -328,8 +328,8 @@ class Client:
         """
         return self._loop.run(self._client.owner(type, key, refresh=refresh, timeout=timeout))
 
-    def put_shards(self, type: str, *shards: NamedShard, timeout: float | None = None) -> None:
-        """Creates named shards, or replaces their data and rules."""
+    def put_shards(self, type: str, *shards: NamedShard | ShardStatus, timeout: float | None = None) -> None:
+        """Creates named shards, or changes the fields that they have."""
         self._loop.run(self._client.put_shards(type, *shards, timeout=timeout))
 
     def delete_shards(self, type: str, *names: str, timeout: float | None = None) -> None:

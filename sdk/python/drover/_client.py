@@ -15,10 +15,10 @@ from urllib.parse import quote, unquote, urlencode
 
 from ._budget import RetryBudget
 from ._codec import codec
-from ._http import Broken, Pool, Response, Token, cluster_header, tls_context
+from ._http import Broken, Parser, Pool, Response, Token, cluster_header, tls_context
 from ._json import Mismatch, dumps, loads
 from ._log import CursorEntry, CursorPage, Entry, entry_of, start_after
-from ._names import NamedShard, ShardStatus, status_of
+from ._names import NamedShard, ShardStatus, dump_edit, load_page, put_of, status_of
 from ._owners import Owner, Owners
 from ._query import Match, MatchPage, Query, index_path, match_of
 from ._routing import (
@@ -412,13 +412,13 @@ class AsyncClient:
             self._owners[type] = Owners(type, lambda: self._get(self._begin(type, None, None, None, True), path))
         return await self._owners[type].owner(key.encode(errors="surrogateescape"), refresh, deadline)
 
-    async def put_shards(self, type: str, *shards: NamedShard, timeout: float | None = None) -> None:
-        """Creates named shards, or replaces their data and rules.
+    async def put_shards(self, type: str, *shards: NamedShard | ShardStatus, timeout: float | None = None) -> None:
+        """Creates named shards, or changes the fields that they have.
 
         Like the other edits, it changes all or none, and returns before the workers have followed. An unknown outcome
         is not retried, but the caller may repeat any edit.
         """
-        await self._edit(type, "put", [shard._asdict() for shard in shards], timeout)
+        await self._edit(type, "put", [put_of(shard) for shard in shards], timeout)
 
     async def delete_shards(self, type: str, *names: str, timeout: float | None = None) -> None:
         """Stops named shards, and removes them. It ignores unknown names."""
@@ -437,7 +437,7 @@ class AsyncClient:
         query = {"prefix": prefix}
         while True:
             path = f"/shards/{type}?" + urlencode(query, quote_via=quote)
-            page = await self._get(self._begin(type, None, None, None, True), path)
+            page = await self._get(self._begin(type, None, None, None, True), path, parse=load_page)
             for view in page["shards"]:
                 yield status_of(view)
             if not page.get("next"):
@@ -445,7 +445,7 @@ class AsyncClient:
             query["after"] = page["next"]
 
     async def _edit(self, type: str, verb: str, items: list[Any], timeout: float | None) -> None:
-        call, body = self._begin(type, None, timeout, None, False), dumps({verb: outgoing(items)})
+        call, body = self._begin(type, None, timeout, None, False), dump_edit(verb, items)
         if items:
             await self._get(call, f"/shards/{type}", "Content-Type: application/json\r\n", body)
 
@@ -489,10 +489,12 @@ class AsyncClient:
             await self._recover(call, target, result)
         raise call.final(Unavailable("the client was closed"))
 
-    async def _get(self, call: Call, path: str, headers: str = "", patch: bytes | None = None) -> Any:
+    async def _get(
+        self, call: Call, path: str, headers: str = "", patch: bytes | None = None, parse: Parser = loads
+    ) -> Any:
         while not self._closed:
             target = await _next_target(call)
-            result = await self._fetch(target.address, path, target.timeout, target.cluster, headers, patch)
+            result = await self._fetch(target.address, path, target.timeout, target.cluster, headers, patch, parse)
             if result.status == 200:
                 self._budgets[call.type].record_success()
                 return result.value
@@ -526,10 +528,11 @@ class AsyncClient:
         cluster: str | None,
         headers: str = "",
         patch: bytes | None = None,
+        parse: Parser = loads,
     ) -> Result:
         try:
             async with self._monitor.guard(address):
-                return await self._pool.get(address, path, timeout, cluster, headers, patch)
+                return await self._pool.get(address, path, timeout, cluster, headers, patch, parse)
         except Broken as error:
             return error.result
 

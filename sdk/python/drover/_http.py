@@ -25,6 +25,8 @@ Token = str | Callable[[], str] | None
 
 _Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
+Parser = Callable[[bytes], object]
+
 
 class Broken(Exception):
     """An exchange has failed. `result` says whether the request was sent."""
@@ -77,14 +79,14 @@ class Response:
                 rest += last
                 _limit(len(rest))
 
-    async def result(self, tell: bool = False) -> Result:
+    async def result(self, tell: bool = False, parse: Parser = loads) -> Result:
         """Reads the whole body. A node answers 202 only to a tell."""
         body = b""
         async for chunk in self.chunks():
             body += chunk
             _limit(len(body))
         if self.status == 200:
-            return Result(200, loads(body))
+            return Result(200, parse(body))
         if self.status == 202 and tell:
             return Result(200, None)
         value = loads(body) if "problem+json" in self.headers.get("content-type", "") else None
@@ -227,6 +229,7 @@ class Pool:
         cluster: str | None = None,
         headers: str = "",
         patch: bytes | None = None,
+        parse: Parser = loads,
     ) -> Result:
         """Sends a GET, or a PATCH if there is a `patch`."""
         deadline = asyncio.get_running_loop().time() + timeout
@@ -238,7 +241,7 @@ class Pool:
                 ) as response,
                 asyncio.timeout_at(deadline),
             ):
-                return await response.result()
+                return await response.result(parse=parse)
         except Broken as error:
             return error.result
 

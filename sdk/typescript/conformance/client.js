@@ -51,6 +51,18 @@ const operations = {
   route: ({ id }, timeout) => client.askRouter(id, { page: 1 }, { timeout }),
   "route-tell": ({ id }, timeout) => client.tellRouter(id, { page: 1 }, { timeout }).then(() => null),
   "shard-put": ({ id }) => client.putShards("camera", [{ name: id, data: { n: 1 }, require: "gpu" }]).then(() => null),
+  async "shard-fields"() {
+    const shards = [{ name: "keep" }, { name: "clear", data: null, require: null }, { name: "pause", paused: true }];
+    await client.putShards("camera", shards);
+    return null;
+  },
+  async "shard-copy"({ id }) {
+    const shards = [];
+    for await (const s of client.listShards("camera", { prefix: id })) shards.push(s);
+    await client.putShards("camera", shards);
+    return null;
+  },
+  "shard-large": ({ id }) => client.putShards("camera", [{ name: id, data: "x".repeat(32 << 20) }]).then(() => null),
   "shard-delete": ({ id }) => client.deleteShards("camera", [id]).then(() => null),
   "shard-pause": ({ id }) => client.pauseShards("camera", [id]).then(() => null),
   "shard-resume": ({ id }) => client.resumeShards("camera", [id]).then(() => null),

@@ -1,3 +1,4 @@
+export declare const STRING_OR_NUMBER: RegExp;
 type Members = Record<string, unknown>;
 export declare function isObject(value: unknown): value is Members;
 /** Like JSON.parse, but an integer beyond ±(2^53 - 1) becomes a bigint. */

@@ -2,7 +2,7 @@
 
 const MAX_DEPTH = 1000;
 const LONG_NUMBER = /\d{16}/;
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+export const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 const INTEGER = /^-?\d+$/;
 
 /** The prototype of copies. It is empty, so "__proto__" and "constructor" are ordinary keys in them. */

@@ -4,7 +4,7 @@ import type { LogEntry } from "../service/definition.ts";
 import { type CallOptions } from "./call.ts";
 import { type CountOptions, type FindOptions, type FindPage } from "./find.ts";
 import { type CursorEntry, type FollowOptions, type LogPage, type ReadLogOptions } from "./log.ts";
-import type { NamedShard, ShardStatus } from "./names.ts";
+import { type NamedShard, type ShardStatus } from "./names.ts";
 import { type Owner, type OwnerOptions } from "./owners.ts";
 import { type InjectTrace } from "./trace.ts";
 import { type WatchOptions } from "./watch.ts";
@@ -97,7 +97,7 @@ export declare class Client {
      */
     owner(type: string, key: string, options?: OwnerOptions): Promise<Owner>;
     /**
-     * Creates named shards, or replaces their data and rules. Like the other edits, it changes all or none, and returns
+     * Creates named shards, or changes the fields that they have. Like the other edits, it changes all or none, and returns
      * before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
      */
     putShards(type: string, shards: readonly NamedShard[], options?: CallOptions): Promise<void>;

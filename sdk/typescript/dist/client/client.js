@@ -1,7 +1,7 @@
 // The client of a cluster's entities.
 import { randomUUID } from "node:crypto";
 import { NotDoneError, UnknownOutcomeError } from "../errors.js";
-import { stringify } from "../json.js";
+import { parse, stringify } from "../json.js";
 import { checkQuery } from "../query.js";
 import { checkId, checkName } from "../service/protocol.js";
 import { RetryBudget } from "./budget.js";
@@ -9,10 +9,11 @@ import { Call, checkTimeout, onAbort } from "./call.js";
 import { indexPath } from "./find.js";
 import { automaticKey, isAutomatic } from "./keys.js";
 import { follow, startAfter } from "./log.js";
+import { parsePage, putOf, stringifyEdit } from "./names.js";
 import { Owners } from "./owners.js";
 import { Router } from "./router.js";
 import { currentTrace } from "./trace.js";
-import { readAccepted, segment, Transport } from "./transport.js";
+import { readAccepted, readJSON, segment, Transport } from "./transport.js";
 import { watch } from "./watch.js";
 /** Router.isDurable, for the gateway. The package does not export it. */
 export let isDurable;
@@ -135,11 +136,11 @@ export class Client {
         return owners.owner(key, checkTimeout(options.timeout ?? this.#timeout), options);
     }
     /**
-     * Creates named shards, or replaces their data and rules. Like the other edits, it changes all or none, and returns
+     * Creates named shards, or changes the fields that they have. Like the other edits, it changes all or none, and returns
      * before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
      */
     putShards(type, shards, options = {}) {
-        return this.#edit(type, "put", shards, options);
+        return this.#edit(type, "put", shards.map(putOf), options);
     }
     /** Stops named shards, and removes them. It ignores unknown names. */
     deleteShards(type, names, options = {}) {
@@ -158,7 +159,7 @@ export class Client {
         const query = new URLSearchParams({ prefix: options.prefix ?? "" });
         for (;;) {
             const path = `/shards/${segment(checkName(type, "a type"))}?${query}`;
-            const page = (await this.#get(type, path, options));
+            const page = (await this.#get(type, path, options, {}, parsePage));
             yield* page.shards;
             if (!page.next)
                 return;
@@ -186,11 +187,11 @@ export class Client {
             options.onSkipped?.(skipped);
         return answer;
     }
-    async #get(type, path, options, headers = {}) {
+    async #get(type, path, options, headers = {}, parseText = parse) {
         const { timeout = this.#timeout, signal } = options;
         const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined, true);
         for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
-            const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
+            const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }, (response) => readJSON(response, parseText)));
             if (result.kind === "reply")
                 return result.value;
             await call.recover(peer, result);
@@ -201,7 +202,7 @@ export class Client {
             return;
         const { timeout = this.#timeout, signal } = options;
         const path = `/shards/${segment(checkName(type, "a type"))}`;
-        const request = { path, headers: { "Content-Type": "application/json" }, body: stringify({ [verb]: items }) };
+        const request = { path, headers: { "Content-Type": "application/json" }, body: stringifyEdit({ [verb]: items }) };
         const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined);
         for (let peer = this.#transport.anyPeer();; peer = this.#transport.anyPeer(peer)) {
             const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "PATCH", ...request }));

@@ -1,5 +1,6 @@
 import http, { type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import type { Problem } from "../errors.ts";
+import { parse } from "../json.ts";
 export interface Peer {
     /** host:port */
     readonly address: string;
@@ -83,6 +84,7 @@ export declare function segment(text: string): string;
 /** Reports whether the response may come from another program, or from a node of another cluster. */
 export declare function isForeign({ type }: Problem): boolean;
 export declare function asProblem(body: unknown, status: number): Problem;
+export declare function readJSON(response: IncomingMessage, parseText?: typeof parse): Promise<unknown>;
 /** Reads the response to a tell. */
 export declare function readAccepted(response: IncomingMessage): Promise<unknown>;
 export declare function readText(response: IncomingMessage): Promise<string>;

@@ -332,10 +332,10 @@ function parseRetryAfter(value) {
 export function asProblem(body, status) {
     return { ...(isObject(body) && body), status };
 }
-async function readJSON(response) {
+export async function readJSON(response, parseText = parse) {
     const text = await readText(response);
     if (response.statusCode === 200)
-        return parse(text);
+        return parseText(text);
     throw new Error(`status ${response.statusCode} is not a node's reply: check the address and any proxy`);
 }
 /** Reads the response to a tell. */

@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import type { Arguments, CommandName, MessageOf, ReadName, ReplyOf } from "../api.ts";
 import { NotDoneError, UnknownOutcomeError } from "../errors.ts";
-import { stringify } from "../json.ts";
+import { parse, stringify } from "../json.ts";
 import { checkQuery, type Match } from "../query.ts";
 import type { LogEntry } from "../service/definition.ts";
 import { checkId, checkName } from "../service/protocol.ts";
@@ -12,11 +12,11 @@ import { Call, type CallOptions, checkTimeout, onAbort } from "./call.ts";
 import { type CountOptions, type FindOptions, type FindPage, indexPath } from "./find.ts";
 import { automaticKey, isAutomatic } from "./keys.ts";
 import { type CursorEntry, type FollowOptions, follow, type LogPage, type ReadLogOptions, startAfter } from "./log.ts";
-import type { NamedShard, ShardStatus } from "./names.ts";
+import { type NamedShard, parsePage, putOf, type ShardStatus, stringifyEdit } from "./names.ts";
 import { type Owner, type OwnerOptions, Owners } from "./owners.ts";
 import { Router } from "./router.ts";
 import { currentTrace, type InjectTrace } from "./trace.ts";
-import { type Peer, readAccepted, segment, Transport } from "./transport.ts";
+import { type Peer, readAccepted, readJSON, segment, Transport } from "./transport.ts";
 import { type WatchOptions, watch } from "./watch.ts";
 
 export interface ClientOptions {
@@ -238,11 +238,11 @@ export class Client {
   }
 
   /**
-   * Creates named shards, or replaces their data and rules. Like the other edits, it changes all or none, and returns
+   * Creates named shards, or changes the fields that they have. Like the other edits, it changes all or none, and returns
    * before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
    */
   putShards(type: string, shards: readonly NamedShard[], options: CallOptions = {}): Promise<void> {
-    return this.#edit(type, "put", shards, options);
+    return this.#edit(type, "put", shards.map(putOf), options);
   }
 
   /** Stops named shards, and removes them. It ignores unknown names. */
@@ -265,7 +265,7 @@ export class Client {
     const query = new URLSearchParams({ prefix: options.prefix ?? "" });
     for (;;) {
       const path = `/shards/${segment(checkName(type, "a type"))}?${query}`;
-      const page = (await this.#get(type, path, options)) as { shards: ShardStatus[]; next?: string };
+      const page = (await this.#get(type, path, options, {}, parsePage)) as { shards: ShardStatus[]; next?: string };
       yield* page.shards;
       if (!page.next) return;
       query.set("after", page.next);
@@ -294,11 +294,13 @@ export class Client {
     return answer;
   }
 
-  async #get(type: string, path: string, options: CallOptions, headers = {}): Promise<unknown> {
+  async #get(type: string, path: string, options: CallOptions, headers = {}, parseText = parse): Promise<unknown> {
     const { timeout = this.#timeout, signal } = options;
     const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined, true);
     for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
-      const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "GET", path, headers }));
+      const result = await call.attempt(peer, () =>
+        this.#transport.exchange(peer, { method: "GET", path, headers }, (response) => readJSON(response, parseText)),
+      );
       if (result.kind === "reply") return result.value;
       await call.recover(peer, result);
     }
@@ -308,7 +310,7 @@ export class Client {
     if (items.length === 0) return;
     const { timeout = this.#timeout, signal } = options;
     const path = `/shards/${segment(checkName(type, "a type"))}`;
-    const request = { path, headers: { "Content-Type": "application/json" }, body: stringify({ [verb]: items }) };
+    const request = { path, headers: { "Content-Type": "application/json" }, body: stringifyEdit({ [verb]: items }) };
     const call = new Call(this.#budget(type), timeout, signal, this.#closing.signal, undefined);
     for (let peer: Peer = this.#transport.anyPeer(); ; peer = this.#transport.anyPeer(peer)) {
       const result = await call.attempt(peer, () => this.#transport.exchange(peer, { method: "PATCH", ...request }));

@@ -381,9 +381,9 @@ export function asProblem(body: unknown, status: number): Problem {
   return { ...(isObject(body) && body), status };
 }
 
-async function readJSON(response: IncomingMessage): Promise<unknown> {
+export async function readJSON(response: IncomingMessage, parseText = parse): Promise<unknown> {
   const text = await readText(response);
-  if (response.statusCode === 200) return parse(text);
+  if (response.statusCode === 200) return parseText(text);
   throw new Error(`status ${response.statusCode} is not a node's reply: check the address and any proxy`);
 }
 
