@@ -144,7 +144,9 @@ func normalizeData(data []byte) ([]byte, error) {
 	if len(data) == 0 {
 		return nil, nil
 	}
-	if !utf8.Valid(data) || !json.Valid(data) {
+	var compact bytes.Buffer
+	err := json.Compact(&compact, data)
+	if err != nil || !utf8.Valid(data) {
 		return nil, errors.New(`is not JSON in UTF-8: write it like {"url":"https://example.com"}`)
 	}
 	var compact bytes.Buffer

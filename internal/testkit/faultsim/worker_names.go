@@ -1,6 +1,7 @@
 package faultsim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
+	"github.com/droverhq/drover/sharding"
 )
 
 // With Options.names the worker type is named, and an operator edits its list throughout the faults. This file checks
@@ -21,6 +23,7 @@ type worldNames struct {
 	items    []*metadata.Item                        // as of the newest entry
 	granted  map[workerapi.Grant]protocol.NamedShard // what each grant was made for
 	lastHold map[string]hold
+	admitted map[sharding.Member]bool // the running workers that have their name in the log
 	// stuck counts the names in quarantine, which need a permitted worker without other shards.
 	stuck int
 	// puts counts up, and gives each its data. So the data of a name never falls, unless a put was lost.
@@ -78,6 +81,10 @@ func (w *world) followNames(s *metadata.State) {
 		return
 	}
 	w.judgeKeptData(t)
+	x.admitted = map[sharding.Member]bool{}
+	for _, k := range w.workers.all {
+		x.admitted[k.member] = s.MemberAt(t.Newest(k.member.Node)) == k.member
+	}
 	x.items, x.stuck = slices.Clone(t.Items()), 0
 	for i, r := range w.workers.owners {
 		it, g := x.items[i], workerapi.Grant{uint64(i), uint64(r.Epoch)}
@@ -115,7 +122,7 @@ func (w *world) judgeKeptData(t *metadata.Type) {
 // judgeNamedStart checks what a worker starts against the log.
 func (w *world) judgeNamedStart(k *worker, c holder.Start) {
 	x, now := &w.names, hold{k.member, c.Grant.Epoch()}
-	if want := x.granted[c.Grant]; c.Name != want.Name || c.Data != string(want.Data) {
+	if want := x.granted[c.Grant]; c.Name != want.Name || c.Data != cmp.Or(string(want.Data), "null") {
 		w.fail("I46", "%v starts %+v, which was granted as %+v", k.member, c, want)
 	}
 	if last := x.lastHold[c.Name]; now != last && now.epoch <= last.epoch {
@@ -146,10 +153,19 @@ func (w *world) placeableNames() (n int) {
 		}
 	}
 	for _, k := range w.workers.all {
-		room["zone="+k.zone] += int(w.workers.settings.MaxShards)
+		if !w.waitsForNamesake(k) {
+			room["zone="+k.zone] += int(w.workers.settings.MaxShards)
+		}
 	}
 	for _, rule := range []string{"zone=a", "zone=b"} {
 		n += min(wanted[rule], room[rule])
 	}
 	return min(n+wanted[""], room["zone=a"]+room["zone=b"]) - w.names.stuck
+}
+
+// waitsForNamesake reports whether another running worker has the name of k, which gets nothing until that one ends.
+func (w *world) waitsForNamesake(k *worker) bool {
+	return slices.ContainsFunc(w.workers.all, func(other *worker) bool {
+		return other != k && other.member.Node == k.member.Node && w.names.admitted[other.member]
+	})
 }
