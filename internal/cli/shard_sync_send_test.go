@@ -51,7 +51,7 @@ func (s *listServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(http.StatusConflict)
-	fmt.Fprint(w, `{"type":"urn:drover:problem:conflict","title":"Conflict","status":409,"detail":"the list has changed"}`)
+	fmt.Fprint(w, `{"type":"urn:drover:problem:conflict","title":"Conflict","status":409}`)
 }
 
 // A sync of two edits succeeds only if the list then equals its input.

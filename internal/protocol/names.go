@@ -149,15 +149,13 @@ func normalizeData(data []byte) ([]byte, error) {
 	if err != nil || !utf8.Valid(data) {
 		return nil, errors.New(`is not JSON in UTF-8: write it like {"url":"https://example.com"}`)
 	}
-	var compact bytes.Buffer
-	_ = json.Compact(&compact, data)                  // it is valid
 	if compact.Len() > maxEscapedBytes*MaxShardData { // decoding would take many times as much memory
 		return nil, errLargeData(compact.Len())
 	}
 	var value any
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
-	err := decoder.Decode(&value)
+	err = decoder.Decode(&value)
 	if err != nil || value == nil {
 		return nil, err
 	}

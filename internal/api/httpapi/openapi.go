@@ -259,7 +259,7 @@ func (s schemas) of(t reflect.Type) object {
 func (s schemas) object(t reflect.Type) object {
 	properties, required := object{}, []string{}
 	for _, f := range reflect.VisibleFields(t) { // those of an embedded struct stand beside the others
-		if f.Anonymous || !f.IsExported() {
+		if f.Anonymous {
 			continue
 		}
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")

@@ -32,7 +32,8 @@ var EditNames = declare[EditRequest, EditView](Route{
 	Audit:   "shard.edit",
 	Summary: "Put, delete, pause and resume the shards of a named type, all or none",
 	Body: &Body{
-		Doc: "the edit", Name: "an edit", Max: 8 * protocol.MaxEditBytes, // an escape takes six bytes for one
+		Doc:  "the edit; a put keeps the fields that it omits, and null clears one",
+		Name: "an edit", Max: 8 * protocol.MaxEditBytes, // an escape takes six bytes for one
 		Hint: `send {"put":[{"name":…,"data":…,"require":…}],"delete":[NAME],"pause":[NAME],"resume":[NAME]}`,
 	},
 	Problems: []problem.Kind{

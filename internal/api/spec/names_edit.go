@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/problem"
-	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -56,8 +55,6 @@ type EditRequest struct {
 	// Check sets these to the request as the leader takes it.
 	Edit    protocol.EditNames   `json:"-"`
 	Options protocol.EditOptions `json:"-"`
-
-	tooManyNames bool // the lists were not decoded
 }
 
 // skipped is any JSON value, and takes no memory.
@@ -66,18 +63,14 @@ type skipped struct{}
 // UnmarshalJSON implements json.Unmarshaler.
 func (*skipped) UnmarshalJSON([]byte) error { return nil }
 
-// UnmarshalJSON counts the names first, because millions of them fit into a body.
-func (r *EditRequest) UnmarshalJSON(text []byte) error {
+// CheckText refuses a body with too many names before it is decoded, because millions of them fit into one.
+func (*EditRequest) CheckText(text []byte) error {
 	var lists struct{ Put, Delete, Pause, Resume []skipped }
-	_ = json.Unmarshal(text, &lists) // Decode has the better error
+	_ = json.Unmarshal(text, &lists) // the decoding has the better error
 	if len(lists.Put)+len(lists.Delete)+len(lists.Pause)+len(lists.Resume) > protocol.MaxEditNames {
-		r.tooManyNames = true
-		return nil
+		return errEditTooLarge
 	}
-	type edit EditRequest // without this method
-	decoded, err := jsonvalue.Decode[edit](text)
-	*r = EditRequest(decoded)
-	return err
+	return nil
 }
 
 var errEditTooLarge = &problem.Error{
@@ -90,7 +83,7 @@ var errEditTooLarge = &problem.Error{
 func (r *EditRequest) Check(Types) error {
 	names := r.Names()
 	switch {
-	case r.tooManyNames:
+	case len(names) > protocol.MaxEditNames:
 		return errEditTooLarge
 	case len(names) == 0:
 		return badRequest("the edit has no names", EditNames.Body.Hint)

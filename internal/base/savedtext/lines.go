@@ -17,8 +17,8 @@ type Line struct {
 	Err    error  // why there is no Text; the lines after it are not affected
 }
 
-// Lines yields the lines of a stream in any encoding that UTF8 accepts. A line of more than limit bytes has an Err, which
-// does not wait for the line's end. An error of the stream is the last element.
+// Lines yields the lines of a stream in any encoding that UTF8 accepts. A line of more than limit bytes has an Err,
+// which does not wait for the line's end. An error of the stream is the last element.
 func Lines(from io.Reader, limit int) iter.Seq2[Line, error] {
 	return func(yield func(Line, error) bool) {
 		saved := bufio.NewReaderSize(from, 64<<10)

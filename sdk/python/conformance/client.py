@@ -55,11 +55,14 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
         return [[s.name, s.data, s.state, s.owner] for s in client.list_shards("camera", prefix=id)]
     if op == "shard-fields":
         shards = NamedShard("keep"), NamedShard("clear", None, None), NamedShard("pause", paused=True)
-        return client.put_shards("camera", *shards, timeout=timeout)
+        client.put_shards("camera", *shards, timeout=timeout)
+        return None
     if op == "shard-copy":
-        return client.put_shards("camera", *client.list_shards("camera", prefix=id), timeout=timeout)
+        client.put_shards("camera", *client.list_shards("camera", prefix=id), timeout=timeout)
+        return None
     if op == "shard-large":
-        return client.put_shards("camera", NamedShard(id, "x" * (32 << 20)), timeout=timeout)
+        client.put_shards("camera", NamedShard(id, "x" * (32 << 20)), timeout=timeout)
+        return None
     if op.startswith("shard-"):
         item = NamedShard(id, {"n": 1}, "gpu") if op == "shard-put" else id
         return getattr(client, op.removeprefix("shard-") + "_shards")("camera", item, timeout=timeout)

@@ -238,7 +238,7 @@ export class Client {
   }
 
   /**
-   * Creates named shards, or changes the fields that they have. Like the other edits, it changes all or none, and returns
+   * Creates named shards, or changes their given fields. Like the other edits, it changes all or none, and returns
    * before the workers have followed. An unknown outcome is not retried, but the caller may repeat any edit.
    */
   putShards(type: string, shards: readonly NamedShard[], options: CallOptions = {}): Promise<void> {
