@@ -123,16 +123,17 @@ func TestSitesExample(t *testing.T) {
 			return nil
 		})
 	}
+	psql, _ := exec.LookPath("psql")
+	cutOff := filepath.Join(tools, "cut-off") // while this file exists, psql dies in the middle of its output
+	wrapper := fmt.Sprintf("#!/bin/sh\n[ -e %s ] || exec %s \"$@\"\n%[2]s \"$@\" | head -c 70; exit 2", cutOff, psql)
+	require.NoError(t, os.WriteFile(filepath.Join(tools, "psql"), []byte(wrapper), 0o700))
 	s := startDev(t, home, 1, "--also", fmt.Sprintf(`PATH=%s:"$PATH" DATABASE_URL='%s' ./sync.sh`, tools, db.URL))
 	s.awaitRunningNames("site", 3)
 	awaitSite(ports["blog"], true)
 	awaitSite(ports["docs"], true)
 
-	psql, _ := exec.LookPath("psql")
-	cutOff := filepath.Join(tools, "psql")
-	require.NoError(t, os.WriteFile(cutOff+"~", []byte("#!/bin/sh\n"+psql+` "$@" | head -2; exit 2`), 0o700))
-	require.NoError(t, os.Rename(cutOff+"~", cutOff))
-	s.await("psql has failed")
+	require.NoError(t, os.WriteFile(cutOff, nil, 0o600))
+	s.await("it is cut off")
 	s.awaitRunningNames("site", 3)
 	require.NoError(t, os.Remove(cutOff))
 
