@@ -208,6 +208,9 @@ var (
 
 // of gives the schema of a type as encoding/json writes it.
 func (s schemas) of(t reflect.Type) object {
+	if other, has := reflect.Zero(t).Interface().(interface{ SchemaType() reflect.Type }); has {
+		return s.of(other.SchemaType())
+	}
 	switch {
 	case t == rawMessage:
 		return object{"type": "object"}

@@ -1,15 +1,16 @@
 package faultsim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/internal/worker/holder"
+	"github.com/droverhq/drover/sharding"
 )
 
 // With Options.names the worker type is named, and an operator edits its list throughout the faults. This file checks
@@ -22,8 +23,11 @@ type worldNames struct {
 	items    []*metadata.Item                        // as of the newest entry
 	granted  map[workerapi.Grant]protocol.NamedShard // what each grant was made for
 	lastHold map[string]hold
+	admitted map[sharding.Member]bool // the running workers that have their name in the log
 	// stuck counts the names in quarantine, which need a permitted worker without other shards.
 	stuck int
+	// puts counts up, and gives each its data. So the data of a name never falls, unless a put was lost.
+	puts int
 }
 
 func (w *world) planNames() {
@@ -47,11 +51,19 @@ func (w *world) editNames() {
 			e.Resume = append(e.Resume, name)
 		default:
 			rule := []string{"", "", "zone=a", "zone=b"}[w.rng.IntN(4)]
-			data := strconv.Itoa(w.rng.IntN(2))
+			w.names.puts += w.rng.IntN(2)
+			data := fmt.Sprintf("1%04d", w.names.puts/8)
 			e.Put = append(e.Put, protocol.NamedShard{Name: name, Data: []byte(data), Require: rule})
 		}
 	}
 	w.ask(coordinator.EditNames{Body: e}, nil)
+	if len(e.Put) > 1 { // another rule, while the data that it must keep is not applied yet
+		put := protocol.NamedShard{Name: e.Put[0].Name, Require: e.Put[1].Require}
+		w.ask(coordinator.EditNames{
+			Body:    protocol.EditNames{Type: workerType, Put: []protocol.NamedShard{put}},
+			Options: protocol.EditOptions{Keep: map[string]protocol.NameFields{put.Name: protocol.NameData}},
+		}, nil)
+	}
 }
 
 // nameOf returns the name that an operator's request about a shard needs, or "".
@@ -67,6 +79,11 @@ func (w *world) followNames(s *metadata.State) {
 	t, x := s.Type(workerType), &w.names
 	if t == nil || !t.Named() {
 		return
+	}
+	w.judgeKeptData(t)
+	x.admitted = map[sharding.Member]bool{}
+	for _, k := range w.workers.all {
+		x.admitted[k.member] = s.MemberAt(t.Newest(k.member.Node)) == k.member
 	}
 	x.items, x.stuck = slices.Clone(t.Items()), 0
 	for i, r := range w.workers.owners {
@@ -91,10 +108,21 @@ func (w *world) followNames(s *metadata.State) {
 	}
 }
 
+// judgeKeptData checks that an entry has not undone the data of an earlier put.
+func (w *world) judgeKeptData(t *metadata.Type) {
+	for i, old := range w.names.items {
+		it := t.Item(uint32(i))
+		stillListed := old != nil && it != nil && it.Name == old.Name && !it.Deleted
+		if stillListed && string(it.Data) < string(old.Data) {
+			w.fail("I46", "the data of %s goes back from %s to %s", it.Name, old.Data, it.Data)
+		}
+	}
+}
+
 // judgeNamedStart checks what a worker starts against the log.
 func (w *world) judgeNamedStart(k *worker, c holder.Start) {
 	x, now := &w.names, hold{k.member, c.Grant.Epoch()}
-	if want := x.granted[c.Grant]; c.Name != want.Name || c.Data != string(want.Data) {
+	if want := x.granted[c.Grant]; c.Name != want.Name || c.Data != cmp.Or(string(want.Data), "null") {
 		w.fail("I46", "%v starts %+v, which was granted as %+v", k.member, c, want)
 	}
 	if last := x.lastHold[c.Name]; now != last && now.epoch <= last.epoch {
@@ -125,10 +153,19 @@ func (w *world) placeableNames() (n int) {
 		}
 	}
 	for _, k := range w.workers.all {
-		room["zone="+k.zone] += int(w.workers.settings.MaxShards)
+		if !w.waitsForNamesake(k) {
+			room["zone="+k.zone] += int(w.workers.settings.MaxShards)
+		}
 	}
 	for _, rule := range []string{"zone=a", "zone=b"} {
 		n += min(wanted[rule], room[rule])
 	}
 	return min(n+wanted[""], room["zone=a"]+room["zone=b"]) - w.names.stuck
+}
+
+// waitsForNamesake reports whether another running worker has the name of k, which gets nothing until that one ends.
+func (w *world) waitsForNamesake(k *worker) bool {
+	return slices.ContainsFunc(w.workers.all, func(other *worker) bool {
+		return other != k && other.member.Node == k.member.Node && w.names.admitted[other.member]
+	})
 }
