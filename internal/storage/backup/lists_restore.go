@@ -48,7 +48,7 @@ func (r *restore) checkListsEmpty(v Survey) error {
 	for _, l := range v.Lists {
 		if l.Count > 0 && findList(r.lists, l.Type) >= 0 {
 			return conflict(fmt.Sprintf("to keep them, name only the other types with --type; otherwise stop what "+
-				"edits the list, and empty it with drover shard sync %s /dev/null --confirm", l.Type),
+				"edits the list, and empty it with drover shard sync %s /dev/null --delete --confirm", l.Type),
 				"type %s already has names in this cluster", l.Type)
 		}
 	}
