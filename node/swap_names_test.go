@@ -49,9 +49,9 @@ func TestSwapWithoutNames(t *testing.T) {
 		require.NoError(t, swap("../plugins-examples/c/zone-spread.wasm"))
 		assert.True(t, isIdle(), "without names")
 
-		edit(spec.EditRequest{Put: []spec.NameItem{{Name: "far", Require: "zone=nowhere"}}})
+		edit(spec.EditRequest{Put: []spec.NamePut{{Name: "far", Require: spec.Some("zone=nowhere")}}})
 		assert.True(t, isIdle(), "no worker may have the name")
-		edit(spec.EditRequest{Put: []spec.NameItem{{Name: "gate"}}})
+		edit(spec.EditRequest{Put: []spec.NamePut{{Name: "gate"}}})
 		assert.False(t, isIdle())
 
 		edit(spec.EditRequest{Pause: []string{"far", "gate"}})

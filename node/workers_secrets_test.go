@@ -59,7 +59,7 @@ func TestAWorkersTextNeedsThePermissionOfTheData(t *testing.T) {
 			})
 		}
 		start("w1")
-		names := []spec.NameItem{{Name: "a:broken"}, {Name: "a:1"}, {Name: "a:2"}, {Name: "a:3"}, {Name: "a:4"}}
+		names := []spec.NamePut{{Name: "a:broken"}, {Name: "a:1"}, {Name: "a:2"}, {Name: "a:3"}, {Name: "a:4"}}
 		operate(t, a, spec.EditNames, spec.EditRequest{Type: "poller", Put: names})
 		bubble.Sleep(20 * time.Second)
 		start("w2")
