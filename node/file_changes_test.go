@@ -45,6 +45,10 @@ func byRestartAndReload(t *testing.T, test func(*testing.T, fileEdit)) {
 
 func noEdit(*Config) {}
 
+func (m *member) forgetPreviousConfig(t *testing.T) {
+	require.NoError(t, os.Remove(filepath.Join(m.cfg.DataDir, "previous-config.json")))
+}
+
 func (m *member) storedSetting(t *testing.T, name string) spec.SettingView {
 	all, _ := m.admin.Settings(t.Context())
 	for _, s := range all.Settings {
@@ -189,6 +193,15 @@ func TestARefusedEditWaits(t *testing.T) {
 		bubble.Sleep(time.Second)
 		assert.NotContains(t, strings.Join(a.admin.Ready().Warnings, "\n"), name)
 	})
+	bubble.Run(t, "the edit is taken back", func(t *testing.T) {
+		f, nodes := inRegions(t, noEdit, "eu", "eu")
+		nodes[0].clusterSet(t, name, "region=eu")
+		a := editByReload(f, nodes[0], func(c *Config) { c.Types[0].Require = "region=mars" })
+		a.awaitLog(t, "event=setting_file_refused")
+		editByReload(f, a, func(c *Config) { c.Types[0].Require = "" })
+		a.keepsSettings(t, map[string]string{name: "region=eu"})
+		assert.NotContains(t, strings.Join(a.admin.Ready().Warnings, "\n"), name)
+	})
 	bubble.Run(t, "an operator sets another rule", func(t *testing.T) {
 		f, a, b := refused(t)
 		require.NoError(t, b.admin.Set(t.Context(), name, "region!=asia"))
@@ -223,17 +236,65 @@ func TestAFileWithoutAPredecessorChangesNothing(t *testing.T) {
 		}
 		require.NoError(t, f.stop(b))
 
-		misfit := f.start(again(b, func(c *Config) { edit(c); c.Types[0].Shards++ }))
+		misfit := f.start(again(b, func(c *Config) {
+			edit(c)
+			c.Types[0].Shards, c.Types[1].Require = c.Types[0].Shards+1, "zone=a"
+		}))
 		f.awaitEnd(misfit)
 		errorAs[*RefusedError](t, misfit.err)
 		unchanged()
+		assert.Empty(t, a.storedSetting(t, "type.poller.require").Value)
 
-		require.NoError(t, os.Remove(filepath.Join(b.cfg.DataDir, "previous-config.json")))
+		b.forgetPreviousConfig(t)
 		b = f.start(again(b, edit))
 		f.settled()
 		unchanged()
 		b.awaitLog(t, "event=strategy_drift")
 		b.awaitLog(t, "type.poller.worker.expect is")
+	})
+}
+
+// An edit takes effect once. A node that gets it late undoes neither a later edit nor a later swap.
+func TestALateEditRestoresNothing(t *testing.T) {
+	byRestartAndReload(t, func(t *testing.T, apply fileEdit) {
+		const name = "type.counter.prefer"
+		f := newFleet(t)
+		a, b, _ := f.start(f.keeping("a")), f.start(f.keeping("b")), f.start(f.keeping("c"))
+		f.settled()
+		maxFailures := func() uint32 {
+			active, _ := a.strategies.Of(t.Context(), "counter")
+			return active.Spec.MaxFailures
+		}
+		edit := func(prefer string, failures int) func(*Config) {
+			return func(c *Config) { c.Types[0].Prefer, c.Types[0].MaxFailures = []string{prefer}, failures }
+		}
+		await := func(prefer string, failures uint32) {
+			a.awaitSettings(t, map[string]string{name: prefer})
+			require.Eventually(t, func() bool { return maxFailures() == failures }, patience, poll)
+			bubble.Sleep(time.Second)
+		}
+		editByReload(f, a, edit("name=a", 7))
+		await("name=a", 7)
+		editByReload(f, a, edit("name=c", 8))
+		await("name=c", 8)
+
+		b = apply(f, b, edit("name=a", 7))
+		a.keepsSettings(t, map[string]string{name: "name=c"})
+		assert.EqualValues(t, 8, maxFailures())
+		apply(f, b, edit("name=b", 9))
+		await("name=b", 9)
+	})
+}
+
+// A file that has lost its content must not reset the cluster's settings.
+func TestAReloadRefusesAnEmptyFile(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		a := f.start(f.config("a"))
+		f.settled()
+		assert.Error(t, a.Reload(again(a, func(c *Config) { c.Name = "b" })))
+		assert.Error(t, a.Reload(again(a, func(c *Config) { c.Types, c.Sharding = nil, config.Default().Sharding })))
+		a.keepsSettings(t, map[string]string{"lease_ttl": a.cfg.Sharding.LeaseTTL.String()})
 	})
 }
 

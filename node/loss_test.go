@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"os"
 	"testing"
 	"time"
 
@@ -89,6 +90,7 @@ func TestKVVersionOutlivesAnUnreadableState(t *testing.T) {
 		b.ask("gauge", "purged", "put", "1")
 		require.NoError(t, b.stop(m))
 		m.cfg.Types[2].Entity = builtin.KV
+		require.NoError(t, os.Remove(m.dir.KindFile("gauge"))) // both are the same kind, in two versions
 		b.start(m.cfg).becomesReady(t)
 
 		_, err := client.Call(t.Context(), b.api(), spec.DeleteEntity,

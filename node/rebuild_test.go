@@ -107,7 +107,8 @@ func TestASalvageKeepsWhatTheLogHas(t *testing.T) {
 			_, a := start(t)
 			require.NoError(t, a.backups.Restore(t.Context(), file))
 			assert.Equal(t, names, a.pollerNames(t))
-			assert.Equal(t, "region=eu", a.clusterSettings(t)["type.kv.require"])
+			want := map[string]string{"crash": "region=eu", "shutdown": "region,region=eu"} // the files were unknown
+			assert.Equal(t, want[name], a.clusterSettings(t)["type.kv.require"])
 			assert.Equal(t, "other", a.strategyOf(t, "kv"))
 			assert.EqualValues(t, "a", a.pinOf("kv", 0))
 		})
@@ -283,7 +284,7 @@ func TestALaterBackupRecordsPurges(t *testing.T) {
 			require.NoError(t, err)
 			r.CollectPurges()
 			require.NoError(t, r.Each(func(backup.Page) error { return nil }))
-			require.NoError(t, place.RecordPastPurges(t.Context(), "", r.PastPurges))
+			require.NoError(t, place.RecordPastPurges(t.Context(), &r.Summary))
 		}
 		records, _ := filepath.Glob(filepath.Join(dir, "*"))
 		assert.Len(t, records, 1)

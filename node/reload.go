@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"time"
 
@@ -29,6 +30,10 @@ func (n *Node) Reload(cfg *Config) error {
 	}
 	if err := cfg.Validate(kindNames(kinds)); err != nil {
 		return err
+	}
+	if key := n.cfg.OtherIdentity(cfg); key != "" {
+		return fmt.Errorf("%s is not that of this node, so the file may be empty or another node's: correct it, or "+
+			"restart the node with it", key)
 	}
 	running := *n.cfg // the tags share their size limit with keys that are not reloaded
 	running.Tags = config.Resolve(cfg, nil).Tags

@@ -99,6 +99,7 @@ func testUpgradeKeepsAPinnedBuiltin(t *testing.T) {
 
 	key, _, err := ed25519.GenerateKey(nil)
 	require.NoError(t, err)
+	a.forgetPreviousConfig(t) // as in the data_dir of an earlier release
 	a = f.start(again(a, func(c *Config) {
 		c.Types[0].Digest, c.Types[0].SigningKeys = "", []string{base64.StdEncoding.EncodeToString(key)}
 		// The file differs in more than the module: that is shown, and the one in force goes on.

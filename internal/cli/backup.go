@@ -170,7 +170,7 @@ func (t backupTarget) copyBackup(file io.Writer, from io.Reader, m *backupMeter)
 
 // recordPurges keeps the earlier backups in the location from restoring what was purged before this one.
 func (t backupTarget) recordPurges(ctx context.Context, sum backup.Summary) error {
-	err := t.RecordPastPurges(ctx, sum.Cluster.String(), sum.PastPurges)
+	err := t.RecordPastPurges(ctx, &sum)
 	if err != nil {
 		err = fmt.Errorf("%s is written, but its purges are not recorded beside it, so an earlier backup could undo "+
 			"them: %w", t.Path(t.name), err)

@@ -8,12 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hashicorp/raft"
-	wal "github.com/hashicorp/raft-wal"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/base/datadir"
+	"github.com/droverhq/drover/internal/cluster/consensus/consensustest"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/storage/backup"
 	"github.com/droverhq/drover/internal/storage/journal"
@@ -81,17 +80,9 @@ func TestSalvageSaysThatItLacksNames(t *testing.T) {
 // stoppedCoordinator makes a data_dir whose Raft log has only the creation of a cluster, and that has no store.
 func stoppedCoordinator(t *testing.T) string {
 	dir := t.TempDir()
-	walDir := filepath.Join(dir, datadir.RaftDir, "wal")
-	require.NoError(t, os.MkdirAll(walDir, 0o700))
-	log, err := wal.Open(walDir, wal.WithSegmentSize(4096))
-	require.NoError(t, err)
 	create := &protocol.CreateCluster{ClusterID: sharding.NewIncarnation(), Settings: protocol.Settings{LeaseTTL: 9000}}
-	entry, err := protocol.EncodeEntry(&protocol.Entry{
-		V: protocol.Version, Kind: protocol.KindCreateCluster, Term: 1, CreateCluster: create,
-	})
-	require.NoError(t, err)
-	require.NoError(t, log.StoreLog(&raft.Log{Index: 1, Term: 1, Data: entry}))
-	require.NoError(t, log.Close())
+	entry := &protocol.Entry{V: protocol.Version, Kind: protocol.KindCreateCluster, Term: 1, CreateCluster: create}
+	require.NoError(t, consensustest.WriteLog(filepath.Join(dir, datadir.RaftDir), entry))
 	return dir
 }
 

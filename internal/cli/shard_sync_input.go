@@ -93,7 +93,7 @@ func parseSyncItem(text []byte) (syncItem, error) {
 // explainSyncItem says why a text does not decode.
 func explainSyncItem(text []byte, err error) error {
 	var fields map[string]json.RawMessage
-	if json.Unmarshal(text, &fields) != nil {
+	if json.Unmarshal(text, &fields) != nil || fields == nil {
 		if json.Valid(text) {
 			return errors.New(`it is not a JSON object: write one for each name, like {"name":"gate-3"}`)
 		}
@@ -116,7 +116,7 @@ func explainSyncItem(text []byte, err error) error {
 				`"data", as in select json_build_object('name', c.id::text, 'data', c) from cameras c`, key)
 		}
 	}
-	return fmt.Errorf("each field may appear once: %w", err)
+	return fmt.Errorf("it has a field twice, or text that is not valid Unicode: %w", err)
 }
 
 // mergeChanges returns a list with the changes between two inputs, and with the names of the newer one that it lacks.

@@ -426,9 +426,8 @@ var tables = []table{
 					"moves most shards on every membership change; builtin:leastshard moves the fewest; " +
 					"builtin:balanced evens out traffic and bytes, and suits most production clusters. " +
 					"A worker type's default is builtin:leastshard. " +
-					"At startup this applies only " +
-					"if the cluster has no strategy for the type. A running node proposes a changed .wasm file " +
-					"automatically, and changes to strategy, config and the limits below on SIGHUP.",
+					"A start or a reload proposes an edit of strategy, config or the limits below to the cluster, " +
+					"and a running node also a changed .wasm file.",
 			},
 			{name: "digest", field: func(c *Config, i int) any { return &c.Types[i].Digest },
 				doc: "Pins the strategy, even a built-in one, to this sha256:... digest. The node rejects any " +

@@ -30,12 +30,11 @@ func (c *Config) Reloaded(next *Config) *Config {
 	out.Sharding.LeaseTTL = next.Sharding.LeaseTTL
 	for i, t := range out.Types {
 		j := slices.IndexFunc(next.Types, func(o Type) bool { return o.Name == t.Name })
-		if j < 0 {
+		if j < 0 || !sameOwners(t, next.Types[j]) {
 			continue
 		}
 		names := reloadableKeys
-		sameKind := next.Types[j].Entity == t.Entity && next.Types[j].Worker.Named == t.Worker.Named
-		if t.Entity == EntityWorker && sameKind {
+		if t.Entity == EntityWorker {
 			names = slices.Concat(names, WorkerSettingKeys(t.Worker.Named))
 		}
 		for _, name := range names {
@@ -44,6 +43,28 @@ func (c *Config) Reloaded(next *Config) *Config {
 		}
 	}
 	return out
+}
+
+// sameOwners reports whether both tables have entities, both numbered shards of workers, or both names. Otherwise they
+// cannot describe the same type.
+func sameOwners(a, b Type) bool {
+	return (a.Entity == EntityWorker) == (b.Entity == EntityWorker) && a.Worker.Named == b.Worker.Named
+}
+
+// OtherIdentity returns the first key by which next is not a configuration of the same node, or "". A reload must not
+// apply such a file to the cluster.
+func (c *Config) OtherIdentity(next *Config) string {
+	switch {
+	case next.Name != c.Name:
+		return "name"
+	case next.Cluster != c.Cluster:
+		return "cluster"
+	case next.DataDir != c.DataDir:
+		return "data_dir"
+	case len(next.Types) == 0 && len(c.Types) > 0:
+		return "the list of types"
+	}
+	return ""
 }
 
 // typeKey returns a key of [[type]], which must exist.

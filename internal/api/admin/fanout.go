@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/droverhq/drover/internal/cluster/peers"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/sharding"
@@ -51,4 +53,15 @@ func queryNodes[T any](ctx context.Context, a fanOut, method string) (replies []
 		}
 	}
 	return replies, silent
+}
+
+// askLeader calls a method without arguments on the leader.
+func askLeader[T any](ctx context.Context, calls *rpc.Client, method string) (reply T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
+	defer cancel()
+	body, err := calls.CallLeader(ctx, method, nil, rpc.Read)
+	if err == nil {
+		err = cbor.Unmarshal(body, &reply)
+	}
+	return reply, err
 }

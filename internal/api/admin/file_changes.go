@@ -10,13 +10,18 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
+
+const callFileHistory = "file-history/1" // nothing → datadir.History
 
 const (
 	filePollInterval = 250 * time.Millisecond
@@ -42,6 +47,7 @@ type fileSection interface {
 // fileChanges applies the keys of this node's file that differ from its previous file; see datadir.PreviousConfig.
 // Package swap does the same for strategies.
 type fileChanges struct {
+	fanOut
 	previous *datadir.PreviousConfig
 	// sections returns those of a configuration.
 	sections func(*config.Config) []fileSection
@@ -66,12 +72,16 @@ type fileRetry struct {
 
 func newFileChanges(c Config, settings *settingsAPI) *fileChanges {
 	a := &fileChanges{
+		fanOut:   newFanOut(c),
 		previous: c.Previous, file: c.Reloaded, regions: c.Regions, accepted: c.Accepted, shardMap: c.ShardMap,
 		log: c.Logger, counts: map[sharding.TypeName][]uint32{}, refusals: map[string]string{},
 	}
 	a.sections = func(file *config.Config) []fileSection {
 		return fileSections(settings, c.ServiceFiles, file, c.Regions())
 	}
+	c.Mux.Handle(callFileHistory, func(context.Context, transport.Peer, []byte) ([]byte, error) {
+		return cbor.Marshal(a.previous.History())
+	})
 	for _, s := range a.sections(a.file()) {
 		a.previous.Begin(s.name(), s.values())
 	}
@@ -90,6 +100,7 @@ func (a *fileChanges) run(ctx context.Context) {
 		if next := a.file(); next != file {
 			file, sections = next, a.sections(next)
 			a.retries = map[string]fileRetry{}
+			a.clearRefusals() // those that still hold return with the next attempts
 			for _, s := range sections {
 				a.previous.Update(s.name(), s.values())
 			}
@@ -141,6 +152,11 @@ func (a *fileChanges) attempt(ctx context.Context, s fileSection, key string) er
 			"proposing that", "event", "setting_file_superseded", "key", name)
 		return nil
 	}
+	if a.previous.AppliedBy(a.histories(ctx), s.name(), key) {
+		a.log.Info("another node has already applied this edit of node.toml", "event", "setting_file_skipped",
+			"key", name)
+		return nil
+	}
 	err = s.apply(ctx, key)
 	if isRefusal(err) {
 		a.previous.Refused(s.name(), current, key)
@@ -151,6 +167,12 @@ func (a *fileChanges) attempt(ctx context.Context, s fileSection, key string) er
 	return err
 }
 
+// histories returns those of the running nodes that answer. This node's own is among them, and has no pending value.
+func (a *fileChanges) histories(ctx context.Context) []datadir.History {
+	all, _ := queryNodes[datadir.History](ctx, a.fanOut, callFileHistory)
+	return all
+}
+
 // isRefusal reports whether the cluster has judged a change, and has not taken it.
 func isRefusal(err error) bool {
 	p, is := errors.AsType[*problem.Error](err)
@@ -158,8 +180,8 @@ func isRefusal(err error) bool {
 }
 
 func refusalText(name string, err error) string {
-	return fmt.Sprintf("%s has changed in node.toml, but is not in force: %s. This node keeps trying, until the file "+
-		"or the cluster's value changes", name, problem.Detail(err))
+	return fmt.Sprintf("%s has changed in node.toml, but cannot be applied: %s. This node keeps trying, until the "+
+		"file or the cluster's value changes", name, problem.Detail(err))
 }
 
 // setRefusal replaces the warning about a key, and logs it if it is new. An empty text removes it.
@@ -174,6 +196,12 @@ func (a *fileChanges) setRefusal(name, text string) {
 		a.log.Error(text, "event", "setting_file_refused", "key", name)
 	}
 	a.refusals[name] = text
+}
+
+func (a *fileChanges) clearRefusals() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	clear(a.refusals)
 }
 
 // warnings returns those of /readyz.

@@ -12,7 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/config/workersettings"
+	"github.com/droverhq/drover/internal/placement/workersettings"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -102,6 +102,7 @@ func (s typeSection) values() datadir.Values {
 	return values
 }
 
+// current asks the leader, because the log of a coordinator that has just started may lag.
 func (s typeSection) current(ctx context.Context, key string) (string, error) {
 	t := s.region.Type
 	switch {
@@ -109,12 +110,16 @@ func (s typeSection) current(ctx context.Context, key string) (string, error) {
 		rules, err := s.rules(ctx)
 		return ruleValue(rules, key), err
 	case key == keyMinReplicas:
-		all, err := s.settings.replication.minimums(ctx)
+		all, err := askLeader[minimums](ctx, s.settings.calls, callMinimums)
 		return strconv.Itoa(all[t].Value), err
 	case s.isProjection(key):
-		return s.settings.projections.plane.Definitions(t).Logged.Find(key).Spec, nil
+		api := s.settings.projections
+		if !slices.Contains(api.shardMap.Types(), t) {
+			return "", &problem.Error{Kind: problem.Unavailable, Detail: "this node has no shard map yet"}
+		}
+		return api.plane.Definitions(t).Logged.Find(key).Spec, nil
 	}
-	all, err := s.settings.workers.stored(ctx)
+	all, err := askLeader[storedSettings](ctx, s.settings.calls, callWorkerSettings)
 	return all[spec.RuleSetting(t, key)].Value, err
 }
 
@@ -136,23 +141,26 @@ func (s typeSection) apply(ctx context.Context, key string) error {
 }
 
 // applyRule sets a rule even if a registration has already put it into the log, since only that drains the nodes that
-// it forbids. If none is left to drain, a refusal is no longer of concern.
+// it forbids.
 func (s typeSection) applyRule(ctx context.Context, key string) error {
 	value := s.values()[key]
 	_, refusal := s.settings.rules.SetRule(ctx, spec.SetRuleRequest{Type: s.region.Type, Rule: key, Value: value})
-	if !isRefusal(refusal) {
+	if !isRefusal(refusal) || key != protocol.RuleRequire {
 		return refusal
 	}
 	rules, err := s.rules(ctx)
-	keepsReplicas := func(v spec.ViolationView) bool { return !v.Draining && v.Shards+v.Standbys > 0 }
-	inForce := err == nil && ruleValue(rules, key) == value && !slices.ContainsFunc(rules.Violations, keepsReplicas)
-	if inForce && key == protocol.RuleRequire {
-		return nil
+	if err != nil || rules.Require != value {
+		return refusal
 	}
-	return refusal
+	keepsReplicas := func(v spec.ViolationView) bool { return !v.Draining && v.Shards+v.Standbys > 0 }
+	if len(rules.Hosts) > 0 && !slices.ContainsFunc(rules.Violations, keepsReplicas) {
+		return nil // nothing is left for it to do
+	}
+	return &problem.Error{Kind: problem.Conflict, Detail: problem.Detail(refusal) + ". As the type's first rule, it " +
+		"already keeps new shards off the other nodes, but it moves none"}
 }
 
-// rules returns the type's rules as the leader has them. The log of a coordinator that has just started may lag.
+// rules returns the type's rules as the leader has them.
 func (s typeSection) rules(ctx context.Context) (spec.TypeRulesView, error) {
 	all, err := s.settings.rules.queryRules(ctx, rulesQuery{})
 	for _, rules := range all.Types {
@@ -178,7 +186,7 @@ func (s typeSection) applyMinReplicas(ctx context.Context) error {
 	if s.region.Persistence != protocol.PersistEmbedded {
 		return nil
 	}
-	all, err := s.settings.replication.minimums(ctx)
+	all, err := askLeader[minimums](ctx, s.settings.calls, callMinimums)
 	if err != nil {
 		return err
 	}

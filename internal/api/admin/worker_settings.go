@@ -12,10 +12,10 @@ import (
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/cluster/control"
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/config/workersettings"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/workersettings"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -81,14 +81,7 @@ func (a *workerSettingsAPI) stored(ctx context.Context) (all storedSettings, err
 		a.raft.ViewState(func(s *metadata.State) { all = storedWorkerSettings(s) })
 		return all, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpc.QueryTimeout)
-	defer cancel()
-	body, err := a.calls.CallLeader(ctx, callWorkerSettings, nil, rpc.Read)
-	if err != nil {
-		return nil, err
-	}
-	err = cbor.Unmarshal(body, &all)
-	return all, err
+	return askLeader[storedSettings](ctx, a.calls, callWorkerSettings)
 }
 
 func (a *workerSettingsAPI) serve(ctx context.Context, _ transport.Peer, _ []byte) ([]byte, error) {

@@ -64,8 +64,8 @@ func (d FileKeyView) Warning() string {
 		}
 		values[i] = cmp.Or(value, "none") + " on " + strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s differs between nodes (%s): set the same value in each node.toml, and restart those that "+
-		"change", d.Name, strings.Join(values, "; "))
+	return fmt.Sprintf("%s differs between nodes (%s): set the same value in each node.toml, and reload or restart "+
+		"those that change", d.Name, strings.Join(values, "; "))
 }
 
 // SettingView is a setting that holds for the whole cluster.

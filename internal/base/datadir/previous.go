@@ -24,7 +24,10 @@ import (
 //  2. A key with another value than the recorded one becomes pending.
 //  3. It stays pending, across restarts too, until the cluster has taken it.
 //  4. If the cluster refuses it, the cluster's own value is recorded. Once that changes, somebody has made a later
-//     decision, and the key is no longer pending.
+//     decision, and the key is no longer pending. Nor is it if the file takes the refused edit back.
+//
+// An edit reaches the nodes at different times, and must take effect only once: a late node would otherwise undo what
+// was decided since. So a node first asks the others for their earlier values, and skips an edit that one has made.
 
 const previousFile = "previous-config.json"
 
@@ -46,7 +49,30 @@ type previousKey struct {
 	Pending bool   `json:"pending,omitempty"`
 	// RefusedAt is the value that the cluster had when it first refused Value. It is nil unless Pending.
 	RefusedAt *string `json:"refused_at,omitempty"`
+	// Earlier are the last values before Value that were not left pending, oldest first.
+	Earlier []string `json:"earlier,omitempty"`
 }
+
+// maxEarlier bounds previousKey.Earlier.
+const maxEarlier = 16
+
+// edited returns the key after the file has got another value.
+func (k previousKey) edited(value string) previousKey {
+	if !k.Pending {
+		kept := k.Earlier[max(len(k.Earlier)-maxEarlier+1, 0):]
+		return previousKey{Value: value, Pending: true, Earlier: append(slices.Clone(kept), k.Value)}
+	}
+	// A registration may have brought a type's first rule into the log, although setting it was refused.
+	hadNoEffect := k.RefusedAt != nil && *k.RefusedAt != k.Value
+	last := len(k.Earlier) - 1
+	if hadNoEffect && last >= 0 && k.Earlier[last] == value {
+		return previousKey{Value: value, Earlier: k.Earlier[:last]}
+	}
+	return previousKey{Value: value, Pending: true, Earlier: k.Earlier}
+}
+
+// History has the values that each key has had in a node's file and that are not pending, oldest first, by section.
+type History map[string]map[string][]string
 
 type previousRecord struct {
 	Sections map[string]map[string]previousKey `json:"sections"`
@@ -106,7 +132,8 @@ func (p *PreviousConfig) Differs(section string, values Values) bool {
 func (p *PreviousConfig) differing(section string, values Values) []string {
 	keys := p.record.Sections[section]
 	names := slices.AppendSeq(slices.Collect(maps.Keys(keys)), maps.Keys(values))
-	return slices.DeleteFunc(names, func(name string) bool { return keys[name].Value == values[name] })
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return keys[name].Value == values[name] })
 }
 
 // Update records the values of a section that has begun. Those that differ become pending.
@@ -115,7 +142,7 @@ func (p *PreviousConfig) Update(section string, values Values) {
 	defer p.mu.Unlock()
 	changed := p.differing(section, values)
 	for _, name := range changed {
-		p.record.Sections[section][name] = previousKey{Value: values[name], Pending: true}
+		p.record.Sections[section][name] = p.record.Sections[section][name].edited(values[name])
 	}
 	if len(changed) > 0 || p.unsaved {
 		p.save()
@@ -157,6 +184,48 @@ func (p *PreviousConfig) Superseded(section, current, name string) bool {
 	return was != nil && *was != current
 }
 
+// History returns this node's, for the keys that have been edited.
+func (p *PreviousConfig) History() History {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := History{}
+	for section, keys := range p.record.Sections {
+		all[section] = map[string][]string{}
+		for name, key := range keys {
+			if len(key.Earlier) == 0 {
+				continue
+			}
+			all[section][name] = slices.Clone(key.Earlier)
+			if !key.Pending {
+				all[section][name] = append(all[section][name], key.Value)
+			}
+		}
+	}
+	return all
+}
+
+// AppliedBy reports whether another node has applied the edit of a pending key: it has had this node's previous value,
+// later the new one, and has not returned to the previous one since.
+func (p *PreviousConfig) AppliedBy(others []History, section, name string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	key := p.record.Sections[section][name]
+	if len(key.Earlier) == 0 {
+		return false
+	}
+	from := key.Earlier[len(key.Earlier)-1]
+	return slices.ContainsFunc(others, func(h History) bool {
+		hasNew := false
+		for _, value := range slices.Backward(h[section][name]) {
+			if value == from {
+				return hasNew
+			}
+			hasNew = hasNew || value == key.Value
+		}
+		return false
+	})
+}
+
 func (p *PreviousConfig) change(section string, names []string, edit func(*previousKey)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -164,7 +233,7 @@ func (p *PreviousConfig) change(section string, names []string, edit func(*previ
 	for _, name := range names {
 		key := keys[name]
 		edit(&key)
-		if key != keys[name] {
+		if !reflect.DeepEqual(key, keys[name]) {
 			keys[name], changed = key, true
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/placement/workersettings"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/pluginapi"
@@ -79,13 +80,23 @@ func (r *workerRig) workerType(name sharding.TypeName, shards uint32) protocol.R
 	return protocol.RegionInfo{Type: name, NumShards: shards, Strategy: specOf("leastshard"), Workers: new(r.settings)}
 }
 
-// file registers the node, and returns what is refused.
+// file registers the node, applies the settings of its workers, and returns what is refused.
 func (r *workerRig) file(regions ...protocol.RegionInfo) []protocol.Refusal {
 	for k := range regions {
 		regions[k].Strategy.MovesPass = 0
 	}
 	msg := &protocol.Register{Info: protocol.NodeInfo{MaxWire: protocol.Version}, Regions: regions}
-	return sent[*protocol.RegisterAck](r.do(Received{From: who("a"), Message: msg}))[0].Refused
+	refused := sent[*protocol.RegisterAck](r.do(Received{From: who("a"), Message: msg}))[0].Refused
+	for _, g := range regions {
+		if g.Workers == nil || len(refused) > 0 {
+			continue
+		}
+		for key := range workersettings.Values(g.Workers) { // unordered: each has its own field
+			set := protocol.SetWorkerSetting{Type: g.Type, Key: key, From: *g.Workers}
+			r.do(Requested{Request: SetWorkerSetting{Body: set}})
+		}
+	}
+	return refused
 }
 
 // do takes an event, and all that follows from it.

@@ -99,8 +99,15 @@ func (s *State) applyRegister(r *protocol.RegisterNode) Result {
 	if at := s.numbers[r.Info.Store]; at != 0 {
 		s.stores[at-1].Node = r.Member.Node
 	}
-	s.adoptRules(n)
-	s.adoptMinimums(reg)
+	// A node exits if one of its regions is refused, so the rest of its file must change no setting either.
+	adopts := len(regions) == len(r.Regions) || s.version < protocol.VersionOfWorkerSettings
+	if adopts {
+		s.adoptRules(n)
+	}
+	s.followRegistration(n)
+	if adopts {
+		s.adoptMinimums(reg)
+	}
 	if s.Newest(r.Member.Node) == n {
 		s.trackUsage(r.Member.Node, r.Regions)
 	}

@@ -97,8 +97,7 @@ func (s *State) parseFileRules(g *protocol.RegionInfo) (selector.Rules, error) {
 	return fromFile, cmp.Or(err, s.checkKeys(fromFile))
 }
 
-// adoptRules follows the registration of a member. It takes the rules of its file, and applies those of each type to
-// it.
+// adoptRules takes the rules in the file of a member that has registered.
 func (s *State) adoptRules(n uint32) {
 	if !s.HasRules() {
 		return
@@ -122,6 +121,13 @@ func (s *State) adoptRules(n uint32) {
 		}
 		t.setRules(next)
 		t.applyRequire(s.Slots()...)
+	}
+}
+
+// followRegistration applies the rules of each type to a member that has registered.
+func (s *State) followRegistration(n uint32) {
+	if !s.HasRules() {
+		return
 	}
 	s.inheritAll()
 	for _, t := range s.types {

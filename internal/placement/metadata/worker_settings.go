@@ -41,6 +41,9 @@ func (s *State) CheckWorkerSetting(e *protocol.SetWorkerSetting) (t *Type, next 
 	case (next.MaxNames > 0) != t.Named():
 		return nil, next, refuse(CodeRefused, "shards is a setting only of a type with names: change the number of "+
 			"shards with drover cluster reshard %s", t.name)
+	case e.Key == "shards" && int(next.MaxNames) < t.names.listed:
+		return nil, next, refuse(CodeConflict, "%s has %d names, which is more than shards = %d: delete some first",
+			t.name, t.names.listed, next.MaxNames)
 	case next.Lease <= 0 || next.Timeout <= 0 || next.MaxShards == 0:
 		return nil, next, refuse(CodeRefused, "%s must be above 0", e.Key)
 	}

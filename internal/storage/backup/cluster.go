@@ -64,6 +64,7 @@ type Survey struct {
 	// Lists have no names.
 	Lists []List `cbor:"17,keyasint,omitempty"`
 	Pins  []Pins `cbor:"18,keyasint,omitempty"`
+	Held  bool   `cbor:"19,keyasint,omitempty"`
 
 	separate []sharding.TypeName // for Head.Separate
 	// now is the time of the Clock when the survey was made, in ms since 1970.

@@ -92,6 +92,8 @@ type Head struct {
 	Pins []Pins `cbor:"19,keyasint,omitempty"`
 	// HasLog is set if a salvage has found a Raft log, and so has names, settings and strategies.
 	HasLog bool `cbor:"20,keyasint,omitempty"`
+	// Held is set if a restore was holding the cluster, which may therefore be a drill.
+	Held bool `cbor:"21,keyasint,omitempty"`
 }
 
 // minVersion returns the cluster version that a restore needs, so that no rollback meets rows that it cannot read.

@@ -262,6 +262,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte
 		} else {
 			v = new(SurveyOf(state, known))
 			v.Settings, v.Latest = settingsOf(state, s.lease.TTL()), latestTime(state)
+			v.Held = state.Held()
 			v.Strategies, v.Pins = strategiesOf(state), pinsOf(state)
 		}
 	})

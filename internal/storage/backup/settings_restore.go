@@ -14,12 +14,12 @@ import (
 
 	"github.com/droverhq/drover/internal/base/problem"
 	"github.com/droverhq/drover/internal/base/wait"
-	"github.com/droverhq/drover/internal/config/workersettings"
 	"github.com/droverhq/drover/internal/datamodel/index/definition"
 	"github.com/droverhq/drover/internal/net/rpc"
 	"github.com/droverhq/drover/internal/net/transport"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/workersettings"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -149,6 +149,9 @@ func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordi
 		value, _ := strconv.ParseUint(s.Value, 10, 8) // the coordinator checks the range
 		return coordinator.SetMinReplicas{Type: s.Type, Min: uint8(value)}, s.checkMinimum(state, int(value))
 	case s.Key == protocol.RuleRequire && s.Value != "":
+		if s.FilesUnknown && present != "" { // either rule may be the newer one, so data must satisfy both
+			s.Value = present + "," + s.Value
+		}
 		return s.rule(s.Type, true), s.checkHosts(state)
 	}
 	return s.rule(s.Type, false), nil

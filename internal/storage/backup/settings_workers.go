@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/config"
-	"github.com/droverhq/drover/internal/config/workersettings"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/placement/workersettings"
 	"github.com/droverhq/drover/sharding"
 )
 

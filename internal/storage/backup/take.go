@@ -90,6 +90,7 @@ func (v Survey) head() Head {
 	return Head{
 		ID: sharding.NewIncarnation(), Began: v.now, Types: v.Types, Omitted: v.Removed,
 		Cluster: v.Cluster, Settings: v.Settings, Separate: v.separate, Latest: v.Latest, Version: v.Version,
+		Held: v.Held,
 		Pins: v.Pins,
 	}
 }

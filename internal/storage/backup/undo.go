@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -114,12 +115,16 @@ func (s *Service) serveUndo(ctx context.Context, _ transport.Peer, q undoRequest
 func (q undoRequest) plan(
 	state *metadata.State, applied Setting, filedTTL, heartbeat time.Duration,
 ) (coordinator.Request, error) {
-	back := Setting{Type: applied.Type, Key: applied.Key, Replaces: []string{applied.Value}}
+	back := Setting{Type: applied.Type, Key: applied.Key}
 	if state.Type(back.Type) == nil && back.Key != keyLeaseTTL {
 		return nil, nil
 	}
 	present, known := back.valueIn(state)
-	if !known || present != applied.Value || q.isOvertakenBy(state.Restoring()) {
+	isJoined := applied.FilesUnknown && applied.Key == protocol.RuleRequire &&
+		strings.HasSuffix(present, ","+applied.Value)
+	back.Replaces = []string{present}
+	isRestored := present == applied.Value || isJoined
+	if !known || !isRestored || q.isOvertakenBy(state.Restoring()) {
 		return nil, nil
 	}
 	i := slices.IndexFunc(q.Previous, func(p Setting) bool { return p.Name() == back.Name() && !p.Inherited })

@@ -35,8 +35,9 @@ type filed struct {
 	entry config.Type
 	spec  protocol.StrategySpec // what was last seen, and has been told to the leader
 
-	values datadir.Values // of spec; see previous.go
-	seq    string         // of the active strategy at the last attempt
+	values   datadir.Values        // of spec; see previous.go
+	seq      string                // of the active strategy at the last attempt
+	proposed protocol.StrategySpec // what that attempt has made of the active strategy
 
 	atStart         bool // the pending change was found at the start, and waits for the node's registration
 	replacesBuiltin bool // the pending change brings this release's build of the active module

@@ -152,6 +152,7 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 		Runtime:     rt,
 		BuiltinName: strategies.NameOf,
 		ReleaseFile: filepath.Join(dir, "builtins"),
+		Histories:   func(context.Context) []datadir.History { return nil },
 		Previous:    previous,
 		Patience:    patience,
 		Count:       r.count,

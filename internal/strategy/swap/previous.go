@@ -1,8 +1,8 @@
 package swap
 
 import (
+	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -94,18 +94,31 @@ func (w *files) resume(f *filed) {
 }
 
 // wanted records what the files say now, and returns the strategy that they make of the present one.
-func (w *files) wanted(f *filed, present Status) protocol.StrategySpec {
+func (w *files) wanted(ctx context.Context, f *filed, present Status) protocol.StrategySpec {
 	previous, section := w.s.cfg.Previous, f.section()
 	previous.Update(section, f.values)
 	f.seq = strconv.FormatUint(present.Seq, 10)
-	superseded := slices.DeleteFunc(previous.Pending(section), func(key string) bool {
-		return !previous.Superseded(section, f.seq, key)
-	})
-	previous.Done(section, superseded...)
 	if present.Seq == 0 || f.replacesBuiltin {
 		return f.spec
 	}
-	return withKeys(present.Spec, f.spec, previous.Pending(section))
+	// An edit after an automatic rollback is meant for the module that has failed, and not for its substitute.
+	base := present.Spec
+	wasReverted := present.Reverted.Digest == f.spec.Digest
+	if wasReverted {
+		base = present.Reverted
+	}
+	others := w.s.cfg.Histories(ctx)
+	for _, key := range previous.Pending(section) {
+		isLate := !wasReverted && previous.AppliedBy(others, section, key) // otherwise attempt refuses it, and says why
+		if isLate || previous.Superseded(section, f.seq, key) {
+			previous.Done(section, key)
+		}
+	}
+	pending := previous.Pending(section)
+	if len(pending) == 0 {
+		return present.Spec
+	}
+	return withKeys(base, f.spec, pending)
 }
 
 // recordOutcome records that the cluster has taken the pending keys, or has refused them.

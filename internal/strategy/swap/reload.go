@@ -38,6 +38,7 @@ func (w *files) reload(cfg *config.Config) {
 	}
 	if len(restart) > 0 {
 		w.s.log.Warn("some changed configuration keys need a restart "+
-			"to take effect", "keys", strings.Join(restart, ", "))
+			"to take effect", "keys", strings.Join(restart, ", "),
+			"hint", "first run drover config check, since some keys of a type cannot change")
 	}
 }

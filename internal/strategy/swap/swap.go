@@ -91,8 +91,10 @@ type Config struct {
 	File     *config.Config       // the node's, as it was read at the start
 	Reloads  <-chan *config.Config
 	Previous *datadir.PreviousConfig
-	Cluster  Cluster
-	Log      Log
+	// Histories returns what the files of the running nodes have said.
+	Histories func(context.Context) []datadir.History
+	Cluster   Cluster
+	Log       Log
 
 	Registry    *registry.Registry
 	Runtime     *host.Runtime

@@ -76,7 +76,8 @@ func (l *Location) RecordPurges(ctx context.Context, f PurgeFile) error {
 }
 
 // RecordPastPurges records those purges of a cluster's new backup that the location lacks.
-func (l *Location) RecordPastPurges(ctx context.Context, cluster string, past []backup.Purge) error {
+func (l *Location) RecordPastPurges(ctx context.Context, sum *backup.Summary) error {
+	cluster, past := sum.Cluster.String(), sum.PastPurges
 	if len(past) == 0 {
 		return nil
 	}
@@ -86,7 +87,11 @@ func (l *Location) RecordPastPurges(ctx context.Context, cluster string, past []
 		return nil
 	}
 	slices.SortFunc(missing, comparePurges) // the same records then have the same name
-	return l.RecordPurges(ctx, PurgeFile{Purges: missing})
+	file := PurgeFile{Purges: missing}
+	if sum.Held {
+		file.HeldCluster = cluster
+	}
+	return l.RecordPurges(ctx, file)
 }
 
 func comparePurges(a, b backup.Purge) int { return slices.Compare(a.Entity[:], b.Entity[:]) }

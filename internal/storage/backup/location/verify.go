@@ -38,7 +38,7 @@ func (l *Location) Verify(ctx context.Context, name string, key age.Identity) (v
 	_ = f.Close() // nothing was written
 	switch {
 	case err == nil:
-		if err := l.RecordPastPurges(ctx, r.Cluster.String(), r.PastPurges); err != nil {
+		if err := l.RecordPastPurges(ctx, &r.Summary); err != nil {
 			return false, fmt.Errorf("the backup is stored, but its purges are not recorded: %w", err)
 		}
 		return f.versioned, nil

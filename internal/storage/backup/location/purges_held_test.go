@@ -1,0 +1,28 @@
+package location
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/droverhq/drover/internal/storage/backup"
+	"github.com/droverhq/drover/sharding"
+)
+
+// A manual backup of a drill may lie beside those of production, and must erase nothing from them.
+func TestPastPurgesOfADrillDoNotCountForOthers(t *testing.T) {
+	for _, held := range []bool{false, true} {
+		l, err := New(t.TempDir(), "")
+		require.NoError(t, err)
+		sum := &backup.Summary{PastPurges: []backup.Purge{{}}}
+		sum.Cluster, sum.Held = sharding.NewIncarnation(), held
+		require.NoError(t, l.RecordPastPurges(t.Context(), sum))
+		own, err := l.Purges(t.Context(), sum.Cluster.String())
+		require.NoError(t, err)
+		assert.Len(t, own, 1)
+		others, err := l.Purges(t.Context(), sharding.NewIncarnation().String())
+		require.NoError(t, err)
+		assert.Equal(t, held, len(others) == 0)
+	}
+}
