@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/base/selector"
+	"github.com/droverhq/drover/internal/cluster/workersettings"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/entity"
 	"github.com/droverhq/drover/internal/entity/dataplane"
-	"github.com/droverhq/drover/internal/placement/workersettings"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/strategy/swap"
 	"github.com/droverhq/drover/sharding"

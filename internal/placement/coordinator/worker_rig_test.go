@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/placement/workersettings"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
 	"github.com/droverhq/drover/pluginapi"
@@ -91,7 +90,7 @@ func (r *workerRig) file(regions ...protocol.RegionInfo) []protocol.Refusal {
 		if g.Workers == nil || len(refused) > 0 {
 			continue
 		}
-		for key := range workersettings.Values(g.Workers) { // unordered: each has its own field
+		for _, key := range []string{"worker.lease", "worker.keep_for", "worker.start_rate", "load.metrics"} {
 			set := protocol.SetWorkerSetting{Type: g.Type, Key: key, From: *g.Workers}
 			r.do(Requested{Request: SetWorkerSetting{Body: set}})
 		}

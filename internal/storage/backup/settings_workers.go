@@ -3,10 +3,10 @@ package backup
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/cluster/workersettings"
 	"github.com/droverhq/drover/internal/config"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
-	"github.com/droverhq/drover/internal/placement/workersettings"
 	"github.com/droverhq/drover/sharding"
 )
 
