@@ -60,8 +60,12 @@ func (f *configFlags) load(args []string) (*config.Config, error) {
 // reload is load for a process that runs. What can be read once only, as a pipe that the shell made for the start, is
 // an error: who opens it again waits for ever.
 func (f *configFlags) reload(args []string) (*config.Config, error) {
-	if info, err := os.Stat(f.file); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
+	info, err := os.Stat(f.file)
+	if err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 		return nil, fmt.Errorf("%s is not a regular file (%s): it cannot be reloaded", f.file, info.Mode())
+	}
+	if err == nil && info.Size() == 0 { // it may be in the middle of being written
+		return nil, fmt.Errorf("%s is empty", f.file)
 	}
 	return f.load(args)
 }

@@ -20,7 +20,7 @@ func checkFixedKeys(c *config.Config) (warnings []string, refused []refusal) {
 	if _, err := datadir.Check(c.DataDir, sharding.NodeID(c.Name)); err != nil {
 		return nil, nil // it may be another node's, and checkPlace reports it
 	}
-	previous, err := datadir.OpenPreviousConfig(c.DataDir, slog.New(slog.DiscardHandler))
+	previous, err := datadir.OpenPreviousConfig(c.DataDir, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, []refusal{{"data_dir", err.Error()}}
 	}

@@ -18,7 +18,7 @@ func TestCheckReportsAnEditThatAStartRefuses(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, dir.Close()) })
 	require.NoError(t, dir.RecordKind(t.Context(), "stored", "kv"))
-	previous, err := datadir.OpenPreviousConfig(dir.Path(), slog.New(slog.DiscardHandler))
+	previous, err := datadir.OpenPreviousConfig(dir.Path(), nil, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	previous.SetFixed(map[sharding.TypeName]datadir.FixedKeys{
 		"stored": {Shards: []uint32{8, 16}, Persistence: "embedded"},

@@ -108,7 +108,7 @@ func reloadOn(ctx context.Context, hangups <-chan os.Signal, log *slog.Logger, n
 		}
 		if err != nil {
 			log.Error("SIGHUP: the configuration is invalid, and nothing was changed", "error", err, "hint",
-				"fix it and send SIGHUP again; drover config check says the same")
+				"fix it and send SIGHUP again; drover config check finds invalid keys")
 		}
 	}
 }

@@ -28,6 +28,8 @@ const (
 	// A change that has failed is tried again after firstFileRetry, and then ever more seldom.
 	firstFileRetry   = time.Second
 	longestFileRetry = 15 * time.Second
+	// historyRetries is how often a node that does not answer is asked again. It must not block an edit for good.
+	historyRetries = 4
 	// fileChangeTimeout bounds one attempt. The swap of a service takes longest.
 	fileChangeTimeout = 2 * time.Minute
 )
@@ -147,12 +149,13 @@ func (a *fileChanges) attempt(ctx context.Context, s fileSection, key string) er
 	if err != nil {
 		return err
 	}
-	if a.previous.Superseded(s.name(), current, key) {
+	isAdopted := current != "" && current == s.values()[key] // from a registration, which drains no node
+	if !isAdopted && a.previous.Superseded(s.name(), current, key) {
 		a.log.Info("the cluster has got another value since it refused the one in node.toml; this node stops "+
 			"proposing that", "event", "setting_file_superseded", "key", name)
 		return nil
 	}
-	if a.previous.AppliedBy(a.histories(ctx), s.name(), key) {
+	if a.previous.SkipIfApplied(a.histories(ctx), s.name(), key) {
 		a.log.Info("another node has already applied this edit of node.toml", "event", "setting_file_skipped",
 			"key", name)
 		return nil
@@ -169,7 +172,10 @@ func (a *fileChanges) attempt(ctx context.Context, s fileSection, key string) er
 
 // histories returns those of the running nodes that answer. This node's own is among them, and has no pending value.
 func (a *fileChanges) histories(ctx context.Context) []datadir.History {
-	all, _ := queryNodes[datadir.History](ctx, a.fanOut, callFileHistory)
+	all, silent := queryNodes[datadir.History](ctx, a.fanOut, callFileHistory)
+	for retry := 0; len(silent) > 0 && retry < historyRetries && ctx.Err() == nil; retry++ {
+		all, silent = queryNodes[datadir.History](ctx, a.fanOut, callFileHistory)
+	}
 	return all
 }
 

@@ -156,8 +156,8 @@ func (s typeSection) applyRule(ctx context.Context, key string) error {
 	if len(rules.Hosts) > 0 && !slices.ContainsFunc(rules.Violations, keepsReplicas) {
 		return nil // nothing is left for it to do
 	}
-	return &problem.Error{Kind: problem.Conflict, Detail: problem.Detail(refusal) + ". As the type's first rule, it " +
-		"already keeps new shards off the other nodes, but it moves none"}
+	return &problem.Error{Kind: problem.Conflict, Detail: problem.Detail(refusal) + ". The cluster has this rule " +
+		"already, and gives the other nodes no new shards"}
 }
 
 // rules returns the type's rules as the leader has them.

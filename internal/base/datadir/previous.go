@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/droverhq/drover/sharding"
 )
@@ -44,35 +45,66 @@ type FixedKeys struct {
 	Named        bool     `json:"named,omitempty"`
 }
 
+// AppliedValue is a value of a node's file, and the time at which the cluster has dealt with that edit.
+type AppliedValue struct {
+	Value string `json:"value" cbor:"0,keyasint"`
+	// At is in ms since 1970, on the cluster's clock. It is 0 for a first value, and for a pending one.
+	At int64 `json:"at,omitempty" cbor:"1,keyasint,omitempty"`
+}
+
 type previousKey struct {
-	Value   string `json:"value"`
-	Pending bool   `json:"pending,omitempty"`
+	AppliedValue
+	Pending bool `json:"pending,omitempty"`
 	// RefusedAt is the value that the cluster had when it first refused Value. It is nil unless Pending.
 	RefusedAt *string `json:"refused_at,omitempty"`
-	// Earlier are the last values before Value that were not left pending, oldest first.
-	Earlier []string `json:"earlier,omitempty"`
+	// Earlier are the last values before Value that were not left pending, oldest first. A pending key has one.
+	Earlier []AppliedValue `json:"earlier,omitempty"`
 }
 
 // maxEarlier bounds previousKey.Earlier.
 const maxEarlier = 16
 
+// from returns the value that a pending one replaces.
+func (k previousKey) from() AppliedValue {
+	if len(k.Earlier) == 0 {
+		return AppliedValue{}
+	}
+	return k.Earlier[len(k.Earlier)-1]
+}
+
 // edited returns the key after the file has got another value.
 func (k previousKey) edited(value string) previousKey {
+	next := previousKey{AppliedValue: AppliedValue{Value: value}, Pending: true, Earlier: k.Earlier}
 	if !k.Pending {
 		kept := k.Earlier[max(len(k.Earlier)-maxEarlier+1, 0):]
-		return previousKey{Value: value, Pending: true, Earlier: append(slices.Clone(kept), k.Value)}
+		next.Earlier = append(slices.Clone(kept), k.AppliedValue)
+		return next
 	}
 	// A registration may have brought a type's first rule into the log, although setting it was refused.
 	hadNoEffect := k.RefusedAt != nil && *k.RefusedAt != k.Value
-	last := len(k.Earlier) - 1
-	if hadNoEffect && last >= 0 && k.Earlier[last] == value {
-		return previousKey{Value: value, Earlier: k.Earlier[:last]}
+	if hadNoEffect && k.from().Value == value {
+		return previousKey{AppliedValue: k.from(), Earlier: k.Earlier[:max(len(k.Earlier)-1, 0)]}
 	}
-	return previousKey{Value: value, Pending: true, Earlier: k.Earlier}
+	return next
+}
+
+// appliedAt returns when another node has applied the edit of a pending key, or 0 if it has not. That node must have
+// got the new value after this one got its previous value, and must not have returned to the previous one since.
+func (k previousKey) appliedAt(history []AppliedValue) int64 {
+	from := k.from()
+	for _, v := range slices.Backward(history) {
+		switch {
+		case v.Value == from.Value || v.At <= from.At:
+			return 0
+		case v.Value == k.Value:
+			return v.At
+		}
+	}
+	return 0
 }
 
 // History has the values that each key has had in a node's file and that are not pending, oldest first, by section.
-type History map[string]map[string][]string
+type History map[string]map[string][]AppliedValue
 
 type previousRecord struct {
 	Sections map[string]map[string]previousKey `json:"sections"`
@@ -83,6 +115,7 @@ type previousRecord struct {
 // must have one owner. If the disk fails, it logs that, and works from memory until a later write succeeds.
 type PreviousConfig struct {
 	file string
+	now  func() time.Time
 	log  *slog.Logger
 
 	mu      sync.Mutex
@@ -90,9 +123,10 @@ type PreviousConfig struct {
 	unsaved bool // the last write has failed
 }
 
-// OpenPreviousConfig reads the record in a data_dir, which need not have one. It writes nothing.
-func OpenPreviousConfig(dir string, log *slog.Logger) (*PreviousConfig, error) {
-	p := &PreviousConfig{file: filepath.Join(dir, previousFile), log: log}
+// OpenPreviousConfig reads the record in a data_dir, which need not have one. It writes nothing. now is the
+// cluster's clock, which only Done reads.
+func OpenPreviousConfig(dir string, now func() time.Time, log *slog.Logger) (*PreviousConfig, error) {
+	p := &PreviousConfig{file: filepath.Join(dir, previousFile), now: now, log: log}
 	stored, err := os.ReadFile(p.file)
 	if err == nil {
 		err = json.Unmarshal(stored, &p.record)
@@ -116,7 +150,7 @@ func (p *PreviousConfig) Begin(section string, values Values) {
 	}
 	keys := map[string]previousKey{}
 	for name, value := range values {
-		keys[name] = previousKey{Value: value}
+		keys[name] = previousKey{AppliedValue: AppliedValue{Value: value}}
 	}
 	p.record.Sections[section] = keys
 	p.save()
@@ -164,7 +198,12 @@ func (p *PreviousConfig) Pending(section string) (names []string) {
 
 // Done records that some keys are no longer pending.
 func (p *PreviousConfig) Done(section string, names ...string) {
-	p.change(section, names, func(key *previousKey) { key.Pending, key.RefusedAt = false, nil })
+	p.change(section, names, func(key *previousKey) {
+		if key.Pending {
+			key.At = max(p.now().UnixMilli(), key.from().At+1)
+			key.Pending, key.RefusedAt = false, nil
+		}
+	})
 }
 
 // Refused records that the cluster has refused some pending keys, while its own value was current.
@@ -190,40 +229,33 @@ func (p *PreviousConfig) History() History {
 	defer p.mu.Unlock()
 	all := History{}
 	for section, keys := range p.record.Sections {
-		all[section] = map[string][]string{}
+		all[section] = map[string][]AppliedValue{}
 		for name, key := range keys {
 			if len(key.Earlier) == 0 {
 				continue
 			}
 			all[section][name] = slices.Clone(key.Earlier)
 			if !key.Pending {
-				all[section][name] = append(all[section][name], key.Value)
+				all[section][name] = append(all[section][name], key.AppliedValue)
 			}
 		}
 	}
 	return all
 }
 
-// AppliedBy reports whether another node has applied the edit of a pending key: it has had this node's previous value,
-// later the new one, and has not returned to the previous one since.
-func (p *PreviousConfig) AppliedBy(others []History, section, name string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	key := p.record.Sections[section][name]
-	if len(key.Earlier) == 0 {
-		return false
-	}
-	from := key.Earlier[len(key.Earlier)-1]
-	return slices.ContainsFunc(others, func(h History) bool {
-		hasNew := false
-		for _, value := range slices.Backward(h[section][name]) {
-			if value == from {
-				return hasNew
-			}
-			hasNew = hasNew || value == key.Value
+// SkipIfApplied reports whether another node has applied the edit of a pending key. The key is then no longer pending.
+func (p *PreviousConfig) SkipIfApplied(others []History, section, name string) (skipped bool) {
+	p.change(section, []string{name}, func(key *previousKey) {
+		var at int64
+		for _, h := range others {
+			at = max(at, key.appliedAt(h[section][name]))
 		}
-		return false
+		skipped = key.Pending && at > 0
+		if skipped {
+			key.At, key.Pending, key.RefusedAt = at, false, nil
+		}
 	})
+	return skipped
 }
 
 func (p *PreviousConfig) change(section string, names []string, edit func(*previousKey)) {

@@ -76,6 +76,19 @@ func (s Selector) Includes(other Selector) bool {
 	})
 }
 
+// And returns a selector that matches what both match. It keeps only the first term that counts.
+func (s Selector) And(other Selector) Selector {
+	both := slices.Clone(s)
+	least, _ := s.Count()
+	for _, t := range other {
+		countsAgain := least > 0 && t.least > 0
+		if !countsAgain && !s.Includes(Selector{t}) {
+			both = append(both, t)
+		}
+	}
+	return both
+}
+
 // String returns the canonical form, which Parse reads.
 func (s Selector) String() string {
 	texts := make([]string, len(s))

@@ -13,6 +13,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/base/selector"
 	"github.com/droverhq/drover/internal/base/wait"
 	"github.com/droverhq/drover/internal/cluster/workersettings"
 	"github.com/droverhq/drover/internal/datamodel/index/definition"
@@ -117,6 +118,7 @@ func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordi
 		return nil, conflict("", "this cluster does not have the type")
 	}
 	present, known := s.valueIn(state)
+	s.Value = s.joinedWith(present)
 	switch {
 	case !known:
 		return nil, conflict("", "this release does not know it")
@@ -149,12 +151,20 @@ func (s Setting) request(state *metadata.State, heartbeat time.Duration) (coordi
 		value, _ := strconv.ParseUint(s.Value, 10, 8) // the coordinator checks the range
 		return coordinator.SetMinReplicas{Type: s.Type, Min: uint8(value)}, s.checkMinimum(state, int(value))
 	case s.Key == protocol.RuleRequire && s.Value != "":
-		if s.FilesUnknown && present != "" { // either rule may be the newer one, so data must satisfy both
-			s.Value = present + "," + s.Value
-		}
 		return s.rule(s.Type, true), s.checkHosts(state)
 	}
 	return s.rule(s.Type, false), nil
+}
+
+// joinedWith returns the value to restore in place of the present one. Without the old files, either require may be
+// the newer one, so data must satisfy both.
+func (s Setting) joinedWith(present string) string {
+	own, errOwn := selector.ParseRequire(present)
+	old, errOld := selector.ParseRequire(s.Value)
+	if !s.FilesUnknown || s.Key != protocol.RuleRequire || errOwn != nil || errOld != nil {
+		return s.Value
+	}
+	return own.And(old).String()
 }
 
 // replaces reports whether a cluster's present value yields to the setting.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -120,10 +119,8 @@ func (q undoRequest) plan(
 		return nil, nil
 	}
 	present, known := back.valueIn(state)
-	isJoined := applied.FilesUnknown && applied.Key == protocol.RuleRequire &&
-		strings.HasSuffix(present, ","+applied.Value)
 	back.Replaces = []string{present}
-	isRestored := present == applied.Value || isJoined
+	isRestored := present == applied.joinedWith(present)
 	if !known || !isRestored || q.isOvertakenBy(state.Restoring()) {
 		return nil, nil
 	}

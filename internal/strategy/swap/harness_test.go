@@ -139,7 +139,7 @@ func (w *town) tryAdd(name sharding.NodeID, cfg *config.Config) (*resident, erro
 		Node: name, Types: cfg.Types, Store: store, Cluster: r, BuiltinName: strategies.NameOf, Logger: log,
 	})
 	require.NoError(w.t, err)
-	previous, err := datadir.OpenPreviousConfig(dir, log)
+	previous, err := datadir.OpenPreviousConfig(dir, time.Now, log)
 	require.NoError(w.t, err)
 	r.Service = New(Config{
 		Node:        name,

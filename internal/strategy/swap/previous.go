@@ -3,7 +3,6 @@ package swap
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/datadir"
@@ -97,20 +96,20 @@ func (w *files) resume(f *filed) {
 func (w *files) wanted(ctx context.Context, f *filed, present Status) protocol.StrategySpec {
 	previous, section := w.s.cfg.Previous, f.section()
 	previous.Update(section, f.values)
-	f.seq = strconv.FormatUint(present.Seq, 10)
+	f.seq = fmt.Sprint("strategy ", present.Seq) // it must equal no value
 	if present.Seq == 0 || f.replacesBuiltin {
 		return f.spec
 	}
 	// An edit after an automatic rollback is meant for the module that has failed, and not for its substitute.
 	base := present.Spec
-	wasReverted := present.Reverted.Digest == f.spec.Digest
+	wasReverted := present.Reverted.Digest == f.spec.Digest && present.Spec.Digest != f.spec.Digest
 	if wasReverted {
 		base = present.Reverted
 	}
 	others := w.s.cfg.Histories(ctx)
 	for _, key := range previous.Pending(section) {
-		isLate := !wasReverted && previous.AppliedBy(others, section, key) // otherwise attempt refuses it, and says why
-		if isLate || previous.Superseded(section, f.seq, key) {
+		skipped := previous.SkipIfApplied(others, section, key)
+		if !skipped && previous.Superseded(section, f.seq, key) {
 			previous.Done(section, key)
 		}
 	}

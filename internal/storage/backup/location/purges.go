@@ -81,16 +81,18 @@ func (l *Location) RecordPastPurges(ctx context.Context, sum *backup.Summary) er
 	if len(past) == 0 {
 		return nil
 	}
-	known, _ := l.Purges(ctx, cluster) // a damaged file must fail no backup, and a repeated record does no harm
+	file := PurgeFile{}
+	if sum.Held {
+		file.HeldCluster = cluster
+	}
+	// After a release, the records of the hold are written again, for all clusters.
+	known, _ := l.Purges(ctx, file.HeldCluster) // a damaged file must fail no backup; a repeat does no harm
 	missing := slices.DeleteFunc(slices.Clone(past), known.Covers)
 	if len(missing) == 0 {
 		return nil
 	}
 	slices.SortFunc(missing, comparePurges) // the same records then have the same name
-	file := PurgeFile{Purges: missing}
-	if sum.Held {
-		file.HeldCluster = cluster
-	}
+	file.Purges = missing
 	return l.RecordPurges(ctx, file)
 }
 
@@ -159,7 +161,9 @@ func (l *Location) collectPurges(ctx context.Context, all backup.Purges, files [
 			found := err == nil
 			if f.HeldCluster != "" && f.HeldCluster != cluster {
 				backups, err := listBackups()
-				if err != nil || len(OfCluster(backups, f.HeldCluster)) == 0 {
+				// An operator may back up a drill, but its schedule runs only after a release.
+				isScheduled := func(e Entry) bool { return !e.Manual }
+				if err != nil || !slices.ContainsFunc(OfCluster(backups, f.HeldCluster), isScheduled) {
 					return err
 				}
 			}

@@ -1,7 +1,9 @@
 package location
 
 import (
+	"os"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -17,6 +19,8 @@ func TestPastPurgesOfADrillDoNotCountForOthers(t *testing.T) {
 		require.NoError(t, err)
 		sum := &backup.Summary{PastPurges: []backup.Purge{{}}}
 		sum.Cluster, sum.Held = sharding.NewIncarnation(), held
+		manual := Entry{Began: time.Now(), Cluster: sum.Cluster.String(), Timeline: 1, Number: 1, Manual: true}
+		require.NoError(t, os.WriteFile(l.Path(manual.name()), nil, 0o600))
 		require.NoError(t, l.RecordPastPurges(t.Context(), sum))
 		own, err := l.Purges(t.Context(), sum.Cluster.String())
 		require.NoError(t, err)
@@ -24,5 +28,11 @@ func TestPastPurgesOfADrillDoNotCountForOthers(t *testing.T) {
 		others, err := l.Purges(t.Context(), sharding.NewIncarnation().String())
 		require.NoError(t, err)
 		assert.Equal(t, held, len(others) == 0)
+
+		sum.Held = false
+		require.NoError(t, l.RecordPastPurges(t.Context(), sum))
+		others, err = l.Purges(t.Context(), sharding.NewIncarnation().String())
+		require.NoError(t, err)
+		assert.Len(t, others, 1, "after a release")
 	}
 }
