@@ -3,11 +3,13 @@ package swap
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/droverhq/drover/internal/base/datadir"
 	"github.com/droverhq/drover/internal/base/digest"
 	"github.com/droverhq/drover/internal/config"
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 )
 
@@ -106,14 +108,19 @@ func (w *files) wanted(ctx context.Context, f *filed, present Status) protocol.S
 	if wasReverted {
 		base = present.Reverted
 	}
-	others := w.s.cfg.Histories(ctx)
 	for _, key := range previous.Pending(section) {
-		skipped := previous.SkipIfApplied(others, section, key)
-		if !skipped && previous.Superseded(section, f.seq, key) {
+		if previous.Superseded(section, f.seq, key) {
 			previous.Done(section, key)
 		}
 	}
 	pending := previous.Pending(section)
+	isTakenBack := wasReverted && len(metadata.Differences(withKeys(base, f.spec, pending), base)) == 0
+	if !isTakenBack { // otherwise attempt refuses it, and says why
+		others := w.s.cfg.Histories(ctx)
+		pending = slices.DeleteFunc(pending, func(key string) bool {
+			return previous.SkipIfApplied(others, section, key)
+		})
+	}
 	if len(pending) == 0 {
 		return present.Spec
 	}
