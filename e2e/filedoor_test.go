@@ -116,6 +116,8 @@ func TestChangedFile(t *testing.T) {
 	put(t, files["b"], two[:len(two)/2])
 	nodes[1].awaitLog("event=strategy_file_refused")
 	c.awaitStrategy(second, "active")
+	put(t, files["b"], two)
+	nodes[1].awaitLog("event=strategy_file_same")
 	l.progress(100)
 	l.end(nodes[2])
 	l.unfailing()
@@ -129,8 +131,7 @@ func TestChangedFile(t *testing.T) {
 	led, _ := c.leader()
 	away := c.others(led)[0]
 	through := c.others(led)[1]
-	away.terminate()
-	put(t, files[away.name], one) // whatever it had become, it is the old one when the node comes back
+	away.terminate() // its file has the first or the second module when it comes back
 	put(t, files[through.name], three)
 	eventually(t, "the swap goes through without the node that is down", func() error {
 		s, err := through.strategy()

@@ -34,7 +34,7 @@ func TestOneNode(t *testing.T) {
 
 	a.signal(syscall.SIGHUP) // no reason to end, with or without a drain
 	eventually(t, "SIGHUP is answered in the log", func() error {
-		if !strings.Contains(a.log(), "no strategy setting has changed") {
+		if !strings.Contains(a.log(), "no strategy or cluster-wide setting has changed") {
 			return errors.New(a.log())
 		}
 		return nil
