@@ -216,7 +216,7 @@ func TestJSONIsDocumented(t *testing.T) {
 		"cluster release":      {live},
 		"cluster erasure":      {live},
 		"cluster restore":      {at(someBackup)},
-		"cluster salvage":      {{t.TempDir(), "--from", stoppedStore(t)}},
+		"cluster salvage":      {{t.TempDir(), "--from", stoppedStore(t), "--from", stoppedCoordinator(t, 5000)}},
 		"cluster drain":        {live},
 		"cluster plan":         {live},
 		"cluster leave":        {live},

@@ -78,9 +78,10 @@ func TestSalvageSaysThatItLacksNames(t *testing.T) {
 }
 
 // stoppedCoordinator makes a data_dir whose Raft log has only the creation of a cluster, and that has no store.
-func stoppedCoordinator(t *testing.T) string {
+func stoppedCoordinator(t *testing.T, leaseTTL int64) string {
 	dir := t.TempDir()
-	create := &protocol.CreateCluster{ClusterID: sharding.NewIncarnation(), Settings: protocol.Settings{LeaseTTL: 9000}}
+	settings := protocol.Settings{LeaseTTL: leaseTTL}
+	create := &protocol.CreateCluster{ClusterID: sharding.NewIncarnation(), Settings: settings}
 	entry := &protocol.Entry{V: protocol.Version, Kind: protocol.KindCreateCluster, Term: 1, CreateCluster: create}
 	require.NoError(t, consensustest.WriteLog(filepath.Join(dir, datadir.RaftDir), entry))
 	return dir
@@ -96,12 +97,12 @@ func TestSalvageReadsTheLogOfACoordinator(t *testing.T) {
 		code := run(args, strings.NewReader(""), &out, &out)
 		return out.String(), code
 	}
-	out, code := salvage(stoppedCoordinator(t))
+	out, code := salvage(stoppedCoordinator(t, 9000))
 	require.Zero(t, code, out)
 	assert.Contains(t, out, `lease_ttl = "9s"`)
 	assert.NotContains(t, out, "lacks")
 
-	out, code = salvage(stoppedCoordinator(t), stoppedCoordinator(t))
+	out, code = salvage(stoppedCoordinator(t, 9000), stoppedCoordinator(t, 9000))
 	assert.NotZero(t, code)
 	assert.Contains(t, out, "different clusters")
 }
