@@ -45,7 +45,8 @@ func TestCheckReportsAnEditThatAStartRefuses(t *testing.T) {
 		stored.Name, stored.Entity, stored.Shards, stored.Persistence = "stored", "kv", 8, config.PersistEmbedded
 		named.Name = "named"
 		c.edit(&stored, &named)
-		_, refused := checkFixedKeys(&config.Config{Name: "a", DataDir: dir.Path(), Types: []config.Type{stored, named}})
+		file := &config.Config{Name: "a", DataDir: dir.Path(), Types: []config.Type{stored, named}}
+		_, refused := checkFixedKeys(file)
 		if c.want == "" {
 			assert.Empty(t, refused, name)
 		} else if assert.Len(t, refused, 1, name) {

@@ -48,7 +48,9 @@ func newReadinessAPI(c Config, migrations *migrationAPI, restores *restoreMonito
 		hasMap:     func() bool { return isRegistered(c.Peers, c.Self) },
 		recovering: func() int { return c.Replicas.Health().Recovering },
 		forbidden:  func() string { return lostToRequire(c.ShardMap, c.Peers.Registered(), c.Self) },
-		atMinimum:  func() []replication.Place { return shardsAtMinimum(c.ShardMap, c.Regions(), c.Peers.Registered()) },
+		atMinimum: func() []replication.Place {
+			return shardsAtMinimum(c.ShardMap, c.Regions(), c.Peers.Registered())
+		},
 	}
 	gate.open.Store(c.Replicas == nil)
 	losses := newReplacement(c)

@@ -23,8 +23,8 @@ func (t *Type) setWorkerSettings(s protocol.WorkerSettings) {
 // CheckWorkerSetting returns a type and the settings that it would have, or nil and the refusal.
 func (s *State) CheckWorkerSetting(e *protocol.SetWorkerSetting) (t *Type, next protocol.WorkerSettings, r Result) {
 	if s.version < protocol.VersionOfWorkerSettings {
-		return nil, next, refuse(CodeConflict, "%.32s can be set from cluster version %d on, and version %d is active: "+
-			"run drover cluster upgrade", e.Key, protocol.VersionOfWorkerSettings, s.version)
+		return nil, next, refuse(CodeConflict, "%.32s can be set from cluster version %d on, and version %d is "+
+			"active: run drover cluster upgrade", e.Key, protocol.VersionOfWorkerSettings, s.version)
 	}
 	t, r = s.FindType(e.Type)
 	if t == nil {

@@ -55,8 +55,8 @@ type (
 		Rejection protocol.Rejection
 		TypeOffer
 	}
-	// SettingsFiled has the regions of a reloaded file. The session takes their rules, min_replicas and worker settings,
-	// and registers again if one has changed.
+	// SettingsFiled has the regions of a reloaded file. The session takes their rules, min_replicas and worker
+	// settings, and registers again if one has changed.
 	SettingsFiled struct{ Regions []protocol.RegionInfo }
 	// TagsChanged replaces the node's tags. The session registers again.
 	TagsChanged struct{ Tags map[string]string }

@@ -94,11 +94,11 @@ func (s *Service) servePutPins(ctx context.Context, _ transport.Peer, p PinsPage
 		return nil, rpc.ErrNotLeader
 	}
 	var pins []coordinator.PinShard
-	var misfit string
+	var mismatch string
 	err := rpc.ErrNotLeader // if the server has closed
-	s.raft.ViewState(func(state *metadata.State) { pins, misfit, err = p.plan(state) })
-	if misfit != "" {
-		s.log.Warn("pins of the backup are not restored", "type", p.Pins.Type, "cause", misfit,
+	s.raft.ViewState(func(state *metadata.State) { pins, mismatch, err = p.plan(state) })
+	if mismatch != "" {
+		s.log.Warn("pins of the backup are not restored", "type", p.Pins.Type, "cause", mismatch,
 			"hint", "drover shard pin")
 	}
 	if err != nil {
@@ -108,7 +108,7 @@ func (s *Service) servePutPins(ctx context.Context, _ transport.Peer, p PinsPage
 }
 
 // plan returns the pins that the cluster still lacks, or why none fits.
-func (p PinsPage) plan(state *metadata.State) (pins []coordinator.PinShard, misfit string, _ error) {
+func (p PinsPage) plan(state *metadata.State) (pins []coordinator.PinShard, mismatch string, _ error) {
 	at, t := state.Restoring(), state.Type(p.Pins.Type)
 	switch {
 	case !at.Same(p.Restore) || at.Stage != protocol.RestoreFilling:
