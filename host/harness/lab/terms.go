@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
-	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -40,23 +38,23 @@ func (e *RequireError) Error() string {
 }
 
 // rules returns a strategy's terms as the coordinator takes them.
-func (s *Strategy) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot) (*scheduler.Terms, error) {
+func (s *Strategy) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot) (*constraint.Terms, error) {
 	_, exempt := s.withoutRequire.Load(h)
 	if !exempt {
 		terms, err := h.Terms(ctx, in)
 		if err != nil {
 			return nil, err
 		}
-		if terms != nil && scheduler.TermsOf(terms.List).Bind() {
-			return scheduler.TermsOf(terms.List), nil
+		if terms != nil && constraint.TermsOf(terms.List).Bind() {
+			return constraint.TermsOf(terms.List), nil
 		}
 		s.withoutRequire.Store(h, true)
 	}
-	return &scheduler.Terms{Status: protocol.RequireAbsent}, nil
+	return &constraint.Terms{Status: protocol.RequireAbsent}, nil
 }
 
 // rules returns the terms of a world's strategy. If the call fails, it notes that in the run and returns nil.
-func (w *world) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+func (w *world) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snapshot) *constraint.Terms {
 	terms, err := w.s.rules(ctx, h, in)
 	w.run.termsErr = cmp.Or(w.run.termsErr, err)
 	return terms
@@ -65,7 +63,7 @@ func (w *world) rules(ctx context.Context, h *host.Strategy, in *pluginapi.Snaps
 // ReadTerms implements model.TermsReader. A strategy that cannot be loaded is reported by its first call.
 func (p *modelRun) ReadTerms(ask coordinator.AskTerms) (coordinator.TermsAnswered, error) {
 	w := p.worlds[typeIndex(ask.Type)]
-	reply := coordinator.TermsAnswered{Ask: ask.Ask, Terms: &scheduler.Terms{Status: protocol.RequireAbsent}}
+	reply := coordinator.TermsAnswered{Ask: ask.Ask, Terms: &constraint.Terms{Status: protocol.RequireAbsent}}
 	in := *ask.Input
 	in.Type, in.Config = w.c.s.Type, w.c.s.Config
 	h, err := w.s.ready(p.ctx, way{w.s.by.Engine, string(in.Config)})
@@ -85,23 +83,12 @@ func (s *Strategy) obeysTerms(ctx context.Context, h *host.Strategy, in *plugina
 	if rules == nil { // only a timeout fails the terms of an input for which there is a decision
 		return nil
 	}
-	terms := pluginapi.Terms{List: rules.Require}
-	moves := slices.Clone(r.Plan.Moves)
-	for i, node := range r.Homes.Nodes {
-		moves = append(moves, pluginapi.Move{Shard: shards[i], Target: node})
+	switch v := rules.CheckDecision(in, constraint.MovesOf(r.Plan, shards, r.Homes)); {
+	case v == nil:
+		return nil
+	case v.Kind == constraint.HardLimit:
+		return &RequireError{v.Shard, string(v.Node), "the hard " + v.Rule}
+	default:
+		return &RequireError{v.Shard, string(v.Node), v.Rule}
 	}
-	for _, m := range moves {
-		if m.Target == pluginapi.NoTarget {
-			continue
-		}
-		rule := terms.Forbidding(m.Shard, m.Target)
-		if rule != "" && in.PinnedTo(m.Shard) != m.Target {
-			return &RequireError{m.Shard, in.Nodes[m.Target].Name, rule}
-		}
-	}
-	shard, node, limit := decision.HardLimits(rules.Limits, in).FirstExceeded(moves)
-	if limit != "" {
-		return &RequireError{shard, in.Nodes[node].Name, "the hard " + limit}
-	}
-	return nil
 }

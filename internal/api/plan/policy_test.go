@@ -10,8 +10,8 @@ import (
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/base/digest"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
-	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/internal/simulator/judge"
@@ -139,7 +139,7 @@ type withTerms struct{ withPolicy }
 func (w withTerms) Call(a coordinator.AskStrategy) (coordinator.StrategyAnswered, error) {
 	reply, _ := w.withPolicy.Call(a)
 	terms, err := w.Subject(&a).Strategy.Terms(w.t.Context(), a.Input)
-	reply.Terms = scheduler.TermsOf(terms.List)
+	reply.Terms = constraint.TermsOf(terms.List)
 	return reply, err
 }
 

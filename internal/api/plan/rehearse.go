@@ -10,6 +10,7 @@ import (
 
 	"github.com/droverhq/drover/host"
 	"github.com/droverhq/drover/internal/base/problem"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
@@ -213,7 +214,7 @@ func (r *rehearsal) ReadTerms(ask coordinator.AskTerms) (coordinator.TermsAnswer
 	if reads && ask.Type == r.typ {
 		return reader.ReadTerms(ask)
 	}
-	return coordinator.TermsAnswered{Ask: ask.Ask, Terms: &scheduler.Terms{Status: protocol.RequireAbsent}}, nil
+	return coordinator.TermsAnswered{Ask: ask.Ask, Terms: &constraint.Terms{Status: protocol.RequireAbsent}}, nil
 }
 
 // Call implements Strategies.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
@@ -219,7 +220,7 @@ func callAtFullSize(
 }
 
 // mayWait reports whether a policy may decline a shard: it has no owner now, or only a hard limit is in its way.
-func mayWait(terms *scheduler.Terms, in *pluginapi.Snapshot, shard uint32) bool {
+func mayWait(terms *constraint.Terms, in *pluginapi.Snapshot, shard uint32) bool {
 	return terms != nil && (in.Owners[shard] == pluginapi.NoOwner || len(terms.Limits) > 0 &&
-		slices.ContainsFunc(in.Candidates, func(n int) bool { return terms.Broken(shard, n) == "" }))
+		terms.Of(in).HasCandidate(shard))
 }

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/fleet"
 	"github.com/droverhq/drover/internal/placement/health"
 	"github.com/droverhq/drover/internal/placement/lease"
@@ -124,7 +125,7 @@ type (
 		Failure *StrategyFailure
 		Record  [32]byte // digest of the input, to find the record
 		// Terms are those of a policy with a Require for the same input, even if the call has failed. It may be nil.
-		Terms *scheduler.Terms
+		Terms *constraint.Terms
 		// MostShards is how many shards the strategy offers to allocate in one call, or 0.
 		MostShards int
 	}

@@ -53,10 +53,10 @@ func (r *run) failedCalls(t *metadata.Type) []finding.Finding {
 		return nil
 	}
 	effect := "; it has worked before, so it stays active and shards stay in place: raise its limits or swap it"
-	if r.scheduler.Rules().Status() == protocol.RequirePresent {
+	if r.policy().Status() == protocol.RequirePresent {
 		effect = "; so that its Require holds, it is rolled back only to a policy that is as strict, and shards " +
 			"stay in place: raise its limits or swap it"
-	} else if r.scheduler.Rules().Status() == protocol.RequireLimited {
+	} else if r.policy().Status() == protocol.RequireLimited {
 		effect = "; so that its hard limits hold, it is rolled back only to a policy that is as strict: fix or swap it"
 	}
 	return []finding.Finding{{Name: finding.FailedCall, Detail: metadata.Clip(r.failure.Failure.String()) + effect}}

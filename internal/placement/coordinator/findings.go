@@ -73,7 +73,7 @@ func (m *Machine) Findings(name sharding.TypeName) []finding.Finding {
 	}
 	found := r.failedCalls(t)
 	if found == nil {
-		found = r.failedRequire()
+		found = r.failedRequire(t)
 	}
 	if found == nil {
 		found = r.failedProbes(t)

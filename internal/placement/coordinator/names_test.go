@@ -126,7 +126,7 @@ func TestEachEditOfAName(t *testing.T) {
 	r.edit(putA("2", "zone=mars"))
 	r.run(time.Second)
 	assert.NotContains(t, r.byName(), "a")
-	assert.Contains(t, r.blocked("a"), `no available worker matches its require = "zone=mars"`)
+	assert.Contains(t, r.blocked("a"), `does not match the name's require = "zone=mars"`)
 	restarts(putA("2", ""))
 
 	r.edit(protocol.EditNames{Pause: []string{"a"}})
@@ -302,7 +302,7 @@ func TestDrainMovesEveryClassThatCanMove(t *testing.T) {
 	assert.Less(t, r.until(func() bool { return eu.shards() == 20 }), 15*time.Second)
 	r.run(workerLease)
 	assert.Equal(t, 209, r.running())
-	assert.Contains(t, r.blocked("eu0"), "no available worker matches")
+	assert.Contains(t, r.blocked("eu0"), "no available worker may take it")
 
 	r.workers[1].leave()
 	assert.Less(t, r.until(func() bool { return !r.registered(r.workers[1]) }), time.Second)
@@ -314,7 +314,7 @@ func TestDrainMovesEveryClassThatCanMove(t *testing.T) {
 
 func TestANameThatCannotLeaveAForbiddenWorkerIsNotCalledMoving(t *testing.T) {
 	for zone, want := range map[string]string{
-		"us":   `no available worker matches both its require = "zone=eu" and that of the type`,
+		"us":   `worker w0002 does not match the name's require = "zone=eu"`,
 		"mars": "it cannot leave worker w0001",
 	} {
 		r := newNamedRig(t, nil, "eu", "us")

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
@@ -183,7 +184,7 @@ func (m *Machine) pin(q PinShard) (*protocol.Entry, Result) {
 			return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none or lacks the role",
 				q.Node, q.Type)
 		}
-		checks := []Result{t.CheckPlacement(q.Node), t.CheckName(i, n), m.checkRequire(t, i, n), checkCapacity(t, i, n)}
+		checks := []Result{m.checkConstraints(1<<constraint.TypeRule|1<<constraint.NameRule, t, i, n), m.checkConstraints(maskTerms, t, i, n), m.checkConstraints(1<<constraint.MaxShards, t, i, n)}
 		for _, r := range checks {
 			if r.Code != "" {
 				return nil, r
@@ -220,21 +221,21 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	case !t.Wanted(i):
 		return nil, refuse(CodeConflict, "shard %s of %s is paused: resume it first", t.Label(i), q.Type)
 	case !t.Permits(i, n):
-		return nil, t.CheckName(i, n)
+		return nil, m.checkConstraints(1<<constraint.NameRule, t, i, n)
 	case owner != to && copyObstacle(m.state, t, i, n) != "":
 		return nil, refuse(CodeConflict, "the state of shard %d of %s is in data_dir of node %s, %s", q.Shard, q.Type,
 			m.state.Store(t.StoreOf(i)).Node, copyObstacle(m.state, t, i, n))
 	case t.Node(n).Forbidden:
-		return nil, t.CheckPlacement(q.To)
-	case owner != to && m.checkRequire(t, i, n).Code != "":
-		return nil, m.checkRequire(t, i, n)
+		return nil, m.checkConstraints(1<<constraint.TypeRule, t, i, n)
+	case owner != to && m.checkConstraints(maskTerms, t, i, n).Code != "":
+		return nil, m.checkConstraints(maskTerms, t, i, n)
 	case !t.Eligible(to) && t.HasWorkers():
 		return nil, refuse(CodeRefused, "worker %s is draining or ending: see drover cluster workers %s", q.To, q.Type)
 	case !t.Eligible(to):
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)
 	case owner != to && t.Capacity(n) <= 0:
-		return nil, checkCapacity(t, i, n)
+		return nil, m.checkConstraints(1<<constraint.MaxShards, t, i, n)
 	case owner != to && m.run(t).scheduler.Refuses(i, to) != "":
 		return nil, refuse(CodeConflict, "%s %s is unhealthy (%s): choose another %[1]s, or repair this one first",
 			t.OwnerNoun(), q.To, scheduler.Messages(m.state.ConditionsAt(n)))

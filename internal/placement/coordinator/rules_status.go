@@ -1,10 +1,10 @@
 package coordinator
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/sharding"
 )
@@ -13,6 +13,8 @@ import (
 type Obstacles struct {
 	// Blocked says why the shard has no owner, cannot leave a draining node, or was last refused a move.
 	Blocked string
+	// NoNode is the same as Blocked if the constraints leave the shard no node.
+	NoNode string
 	// Violation says which of its replicas and pins break the type's require, or the Require of its policy.
 	Violation string
 	// MissingRole is the role that the node with its state lacks.
@@ -25,7 +27,7 @@ type Obstacles struct {
 // Misplaced counts the shards whose owners the Require of the type's policy forbids. Only the leader knows them.
 func (m *Machine) Misplaced(name sharding.TypeName) int {
 	if r := m.runs[name]; r != nil {
-		return len(r.scheduler.Rules().Misplaced())
+		return len(r.policy().Misplaced())
 	}
 	return 0
 }
@@ -38,6 +40,7 @@ func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o O
 	}
 	if r := m.runs[name]; r != nil && !t.IsAlias(i) {
 		o.Blocked, o.Apart = r.scheduler.Explain(i), r.scheduler.Apart(i)
+		o.NoNode = r.scheduler.NoNode(i)
 		if leading, follows := r.scheduler.LeadingShard(i); follows {
 			o.Follows = metadata.TypeShard{Type: t.ColocateWith(), Shard: sharding.ShardID(leading)}
 		}
@@ -50,10 +53,10 @@ func (m *Machine) Obstacles(name sharding.TypeName, shard sharding.ShardID) (o O
 		}
 	}
 	o.Violation = t.Violation(i, o.Blocked != "")
-	if r, owner := m.runs[name], s.MemberAt(t.Owner(i)); r != nil && r.scheduler.Rules().Broken(i, owner) != "" {
-		text := fmt.Sprintf("%s %s has it, and the policy's %s forbids that %[1]s", t.OwnerNoun(), owner.Node,
-			r.scheduler.Rules().Broken(i, owner))
-		o.Violation = strings.TrimSuffix(text+"; "+o.Violation, "; ")
+	if r := m.runs[name]; r != nil && t.Owner(i) != 0 {
+		if verdict := r.scheduler.Constraints().Check(i, t.Owner(i)); verdict.Kind == constraint.PolicyRule {
+			o.Violation = strings.TrimSuffix(verdict.String()+", which has it; "+o.Violation, "; ")
+		}
 	}
 	return o
 }

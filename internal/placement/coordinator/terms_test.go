@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/policy"
@@ -49,22 +49,22 @@ func isPolicy(spec protocol.StrategySpec) bool {
 	return spec.Digest == specOf("eu").Digest || spec.Digest == specOf("europe").Digest
 }
 
-func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *scheduler.Terms {
+func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *constraint.Terms {
 	switch {
 	case s.noTerms:
 		return nil
 	case namedPolicies[spec.Digest] != nil:
 		terms, _ := namedPolicies[spec.Digest].(pluginapi.TermStater).Terms(in)
-		return scheduler.TermsOf(terms.List)
+		return constraint.TermsOf(terms.List)
 	case !isPolicy(spec):
-		return &scheduler.Terms{Status: protocol.RequireAbsent}
+		return &constraint.Terms{Status: protocol.RequireAbsent}
 	case s.probe != nil:
-		return &scheduler.Terms{Status: s.probe(in)}
+		return &constraint.Terms{Status: s.probe(in)}
 	case s.hides:
-		return &scheduler.Terms{Status: protocol.RequirePresent}
+		return &constraint.Terms{Status: protocol.RequirePresent}
 	}
 	terms, _ := policy.Strategy[inEU]{}.Terms(in)
-	out := &scheduler.Terms{Status: protocol.RequirePresent, Require: terms.List[:1]}
+	out := &constraint.Terms{Status: protocol.RequirePresent, Require: terms.List[:1]}
 	if n := in.NodeIndex(s.traps); n >= 0 {
 		out.Require[0].Nodes[n], out.Failed = 0, map[int]string{n: "trap: boom"}
 	}
@@ -234,7 +234,7 @@ func TestWaitingForAPermittedWorkerIsNoFinding(t *testing.T) {
 	r.named["e1"].leave()
 	r.runInEU(2 * time.Minute)
 	assert.Empty(t, r.m.Findings("t"))
-	assert.Equal(t, "it waits for a worker that the policy's Require 1 permits", r.m.Obstacles("t", 0).Blocked)
+	assert.Contains(t, r.m.Obstacles("t", 0).Blocked, "the policy's Require 1 forbids worker us")
 }
 
 func TestFailingShardReturnsToItsOnlyPermittedWorker(t *testing.T) {
@@ -613,8 +613,8 @@ func TestShardsDoNotWaitForALongProbe(t *testing.T) {
 		asks := of[AskTerms](cmds)
 		require.Len(t, asks, 1, k)
 		assert.Equal(t, k == 0, asks[0].Urgent)
-		cmds = r.step(TermsAnswered{Ask: asks[0].Ask, Terms: &scheduler.Terms{Partial: true}})
-		assert.True(t, r.m.runs["t"].scheduler.Rules().Knows(0, r.record(0).Owner))
+		cmds = r.step(TermsAnswered{Ask: asks[0].Ask, Terms: &constraint.Terms{Partial: true}})
+		assert.True(t, r.m.runs["t"].scheduler.Constraints().Check(0, r.m.state.Type("t").Owner(0)).Permits())
 	}
 	assert.Empty(t, r.m.Findings("t"))
 }

@@ -40,7 +40,7 @@ func TestRefusalsCallAWorkerAWorker(t *testing.T) {
 	rule := protocol.SetRule{Type: "t", Rule: protocol.RuleRequire, Selectors: []string{"name=w0001"}}
 	require.Empty(t, r.ask(SetRule{Body: rule}).Err)
 	refusal = r.ask(MoveShard{Type: "t", To: "w0002"}).Err
-	assert.Contains(t, refusal, "worker w0002 may not have")
+	assert.Contains(t, refusal, "worker w0002 does not match")
 	assert.NotContains(t, refusal, "node")
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/fleet"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
@@ -84,7 +85,7 @@ func (m *Machine) fleetOf(t *metadata.Type) *workerFleet {
 			m.rounds.fleets = map[sharding.TypeName]*workerFleet{}
 		}
 		f := fleet.New(t, m.loads, m.at, m.cfg.Off.Workers)
-		f.Forbids = func(i uint32, who sharding.Member) bool { return m.run(t).scheduler.Rules().Broken(i, who) != "" }
+		f.Constraints = func() *constraint.Set { return m.run(t).scheduler.Constraints() }
 		m.rounds.fleets[t.Name()] = &workerFleet{Fleet: f}
 	}
 	return m.rounds.fleets[t.Name()]
@@ -289,15 +290,6 @@ func (m *Machine) reconcileWorker(r *run, t *metadata.Type, i uint32) {
 	if t.State(i) == protocol.Unassigned && t.Wanted(i) {
 		r.scheduler.AllocateAfter(i, allocationCause(t, i, protocol.CauseMembership), f.RetryAt(i))
 	}
-}
-
-// checkCapacity refuses to give a full worker another shard.
-func checkCapacity(t *metadata.Type, i, slot uint32) Result {
-	if t.Capacity(slot) > 0 || t.Owner(i) == slot || t.Target(i) == slot {
-		return Result{}
-	}
-	return refuse(CodeConflict, "worker %s has as many shards as worker.max_shards allows: choose another, or move "+
-		"one of its shards away first", t.Cluster().MemberAt(slot).Node)
 }
 
 // The kinds of Note about workers. Count is the number of workers or shards.

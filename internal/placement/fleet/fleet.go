@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/lease"
 	"github.com/droverhq/drover/internal/placement/load"
 	"github.com/droverhq/drover/internal/placement/metadata"
@@ -44,8 +45,8 @@ type Mutations struct {
 
 // Fleet is the leader's knowledge of the workers of one type.
 type Fleet struct {
-	// Forbids reports whether the type's policy forbids a shard on a worker. It may be nil.
-	Forbids func(shard uint32, who sharding.Member) bool
+	// Constraints returns those of the type.
+	Constraints func() *constraint.Set
 
 	t      *metadata.Type
 	loads  *load.Table

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
@@ -97,11 +98,11 @@ func (f *Fleet) reviewPreparations(now sharding.Instant) {
 		owner, target := t.Node(t.Owner(i)), t.Node(p.target)
 		switch late := now.Sub(p.since) > f.prepareTimeout(); {
 		case p.ended():
-		case !target.Eligible() || target.Severity > max(owner.Severity, p.severity) || f.forbids(i, target.Member):
+		case !target.Eligible() || target.Severity > max(owner.Severity, p.severity) || f.Constraints().CheckOnly(1<<constraint.PolicyRule, i, target.Slot).Forbids():
 			p.abort = "it may no longer get the shard"
 		case t.Pin(i) != p.pin && t.PinnedElsewhere(i, target.Member):
 			p.abort = "the shard has been pinned to another worker"
-		case !t.MayAwaitTarget(i) || f.forbids(i, owner.Member):
+		case !t.MayAwaitTarget(i) || f.Constraints().CheckOnly(1<<constraint.PolicyRule, i, owner.Slot).Forbids():
 			p.begin = true
 		case late && isOptional(t.LastCause(i)) && !owner.Drains:
 			f.failPreparation(now, i, workerapi.PreparationTimedOut)
@@ -110,10 +111,6 @@ func (f *Fleet) reviewPreparations(now sharding.Instant) {
 		}
 		f.pending.preparations = f.pending.preparations || p.ended()
 	}
-}
-
-func (f *Fleet) forbids(i uint32, who sharding.Member) bool {
-	return f.Forbids != nil && f.Forbids(i, who)
 }
 
 func isOptional(c protocol.Cause) bool {

@@ -26,10 +26,11 @@ type Node struct {
 	Ends      bool // it drains because its process is shutting down
 	Departing bool // it drains, and has no time or no means to copy state first
 
-	Forbidden    bool // by the rule require
-	DrainsByRule bool // it drains only because it is forbidden, and an operator has confirmed that
-	Counted      bool // by the term atleast of require
-	Rank         int  // by the rule prefer; lower is better
+	Forbidden    bool   // by the rule require
+	Require      string // that rule, if it is forbidden
+	DrainsByRule bool   // it drains only because it is forbidden, and an operator has confirmed that
+	Counted      bool   // by the term atleast of require
+	Rank         int    // by the rule prefer; lower is better
 
 	classes uint64 // see InClass
 }
@@ -81,6 +82,9 @@ func (t *Type) describeNode(n uint32) *Node {
 	if !t.parsed.IsZero() {
 		labels := s.labelsOf(n)
 		node.Forbidden, node.Rank = !t.parsed.Permits(labels) && !s.off.Require, t.parsed.Rank(labels)
+		if node.Forbidden {
+			node.Require = t.rules.require()
+		}
 		least, counted := t.parsed.Require.Count()
 		node.Counted = least > 0 && counted.Matches(labels)
 		_, confirmed := slices.BinarySearch(t.rules.Confirmed, node.Member.Node)

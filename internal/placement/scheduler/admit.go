@@ -64,7 +64,7 @@ func (b *batch) add(in Intent, owner uint32) {
 // newBatch returns a batch with the capacity that a cause has now.
 func (s *Scheduler) newBatch(c Cause) batch {
 	capacity := MovesPerEntry
-	switch policies[c].limit {
+	switch sourceRules[c].limit {
 	case movesPerPass, byCost:
 		_, spec := s.view.Strategy()
 		capacity = int(s.MaxMoves(spec))
@@ -109,12 +109,12 @@ func (s *Scheduler) MaxMoves(spec *protocol.StrategySpec) uint32 {
 
 // isPaused reports whether a pause stops a cause now, so that its source need not run.
 func (v *View) isPaused(c Cause) bool {
-	return policies[c].guards&pause != 0 && v.Cluster().Paused()
+	return sourceRules[c].guards&pause != 0 && v.Cluster().Paused()
 }
 
 // admit adds an intent to a batch, unless it has to wait.
 func (s *Scheduler) admit(b *batch, in Intent) refusal {
-	p := &policies[in.Cause]
+	p := &sourceRules[in.Cause]
 	if s.waits.shards[in.Shard] != nil && p.guards&inUse != 0 {
 		return refusal{reason: moving}
 	}
@@ -141,15 +141,17 @@ func (s *Scheduler) admit(b *batch, in Intent) refusal {
 // check applies those guards of an intent's cause that change nothing.
 func (s *Scheduler) check(intent Intent) refusal {
 	in := &intent
-	v, i, g := s.view, in.Shard, policies[in.Cause].guards
+	v, i, g := s.view, in.Shard, sourceRules[in.Cause].guards
 	target := v.NodeOf(in.Target)
-	switch {
-	case g&state != 0 && in.Role == Owner && (v.Shard(i).State != protocol.Homed || v.Busy(i)):
+	if g&state != 0 && in.Role == Owner && (v.Shard(i).State != protocol.Homed || v.Busy(i)) {
 		return refusal{reason: moving}
-	case in.Cause != Operator && v.breaksRequire(in) != "": // the coordinator checks an operator's, as it does a pin
-		return refusal{v.breaksRequire(in), v.nextInterval()}
+	}
+	if why := v.breaksConstraint(in); why != "" {
+		return refusal{why, v.nextInterval()}
+	}
+	switch {
 	case in.open && v.ClassOf(i) != 0 && s.hosts.width(v.ClassOf(i)) == 0 && !v.ownerOf(i).Ends:
-		return refusal{v.unmatched(i), v.nextInterval()}
+		return refusal{v.noNodeFor(i, s.hosts.candidates), v.nextInterval()}
 	case g&(backoff|targetBackoff) != 0 && v.Fleet != nil && v.Now() < v.Fleet.MoveAt(i):
 		return refusal{"its last preparation has failed", v.Fleet.MoveAt(i)}
 	case g&pause != 0 && v.Cluster().Paused():
@@ -180,9 +182,9 @@ func (s *Scheduler) check(intent Intent) refusal {
 	case g&belowCount != 0 && v.breaksCount(in, target):
 		return refusal{reason: "it would have fewer replicas on matching nodes than atleast asks for"}
 	case g&lessPreferred != 0 && target.Rank > v.ownerOf(i).Rank && s.hosts.isCandidate(in.from) &&
-		!v.rules.leavesForbidden(in):
+		!v.leavesForbidden(in):
 		return refusal{reason: outranked}
-	case g&unstable != 0 && s.hosts.awaitsStability(in) && !v.rules.leavesForbidden(in):
+	case g&unstable != 0 && s.hosts.awaitsStability(in) && !v.leavesForbidden(in):
 		return refusal{reason: "a copy waits until the preferred nodes have been stable for migration.replace_after"}
 	case g&unreliable != 0 && s.failures.unreliability(in, target) != "":
 		return refusal{reason: s.failures.unreliability(in, target)}
@@ -190,19 +192,6 @@ func (s *Scheduler) check(intent Intent) refusal {
 		return refusal{reason: v.conflict(in, target)}
 	}
 	return refusal{}
-}
-
-// breaksRequire returns why the policy's Require does not permit the target of an intent, or "". It does not bind
-// standbys, nor their promotion when the owner ends or fails, because a failover would do the same.
-func (v *View) breaksRequire(in *Intent) string {
-	if in.Role == Standby || in.Target.IsZero() || v.config.OffRules.PolicyMove ||
-		(in.Cause == Shutdown || in.Cause == Evacuation) && v.Shard(in.Shard).HasState && !v.needsCopy(in) {
-		return ""
-	}
-	if in.Cause == Pin && v.config.ReadsTerms && v.Swapping() { // the log does not tie this move to a strategy
-		return "the strategy may be about to change"
-	}
-	return v.rules.refusal(in.Shard, in.Target)
 }
 
 // conflict returns why the log would refuse an intent, or "".
@@ -267,8 +256,8 @@ func (s *Scheduler) isWanted(w *wait) bool {
 		wanted = !v.Resharding()
 	}
 	fits := w.Target.IsZero() || s.hosts.isCandidate(w.Target) ||
-		w.Cause == Reallocation && slices.Contains(s.permittedCandidates(w.Cause, i), w.Target) &&
-			v.rules.leavesForbidden(&w.Intent)
+		w.Cause == Reallocation && slices.Contains(s.widerNodes(w.Cause, i), w.Target) &&
+			v.leavesForbidden(&w.Intent)
 	return wanted && seq == w.decision.Seq && fits &&
 		(w.Cause == Shutdown) == v.keepsShards(owner) && !s.check(w.Intent).refused()
 }

@@ -158,19 +158,20 @@ func (a *allocator) assignTo(shards []uint32, owners []sharding.Member, reason s
 // assign proposes the owners of the shards that still need one, with an entry for each cause.
 func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 	v := a.view
-	byCause := map[protocol.Cause][]protocol.Home{}
+	byCause, reserved := map[protocol.Cause][]protocol.Home{}, v.constraints.Reserve()
 	for k, i := range c.Shards {
 		p, pending := a.pending[i]
 		if !pending || owners[k].IsZero() {
 			continue
 		}
-		if why := v.rules.refusal(i, owners[k]); why != "" && !v.config.OffRules.PolicyHome {
+		verdict := v.finalVerdict(i, owners[k])
+		if !verdict.Permits() && !v.config.OffRules.PolicyHome {
 			a.postpone([]uint32{i}, v.nextInterval())
 			a.needsRoom(i)
-			a.refusals.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: why})
+			a.refusals.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: verdict.String()})
 			continue
 		}
-		v.rules.count(i, owners[k])
+		reserved.Add(i, owners[k])
 		if k < len(r.Homes.Standbys) && v.HasReplicas() && !c.narrowed() {
 			a.nameStandbys(i, c, r.Homes.Standbys[k])
 		}
@@ -178,8 +179,9 @@ func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 			Shard: sharding.ShardID(i), Epoch: v.Shard(i).Epoch, Owner: owners[k], Reason: r.reason(k),
 		})
 	}
+	reserved.Release() // each entry has a reservation of its own
 	open := 0
-	for _, cause := range policies[Allocation].logged {
+	for _, cause := range sourceRules[Allocation].logged {
 		if len(byCause[cause]) > MovesPerEntry { // a worker then learns of all its shards from one entry
 			slices.SortStableFunc(byCause[cause], func(x, y protocol.Home) int {
 				return cmp.Compare(x.Owner.Node, y.Owner.Node)

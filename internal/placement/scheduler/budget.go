@@ -149,7 +149,7 @@ func (b *budget) affords(from *decision.CopyBudget, in *Intent) bool {
 // chargeCopies charges the moves that are about to start, and removes those that have to wait. All have the same
 // guards.
 func (b *budget) chargeCopies(intents []Intent) []Intent {
-	if len(intents) == 0 || policies[intents[0].Cause].guards&copyBudget == 0 {
+	if len(intents) == 0 || sourceRules[intents[0].Cause].guards&copyBudget == 0 {
 		return intents
 	}
 	intents = slices.DeleteFunc(intents, func(in Intent) bool { return !b.affords(&b.CopyBudget, &in) })

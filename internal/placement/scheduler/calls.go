@@ -9,7 +9,6 @@ import (
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
-	"github.com/droverhq/drover/strategies/hash"
 )
 
 // The strategy is asked to rebalance, or to allocate: to choose owners for shards that have none or must leave theirs.
@@ -67,15 +66,15 @@ type Call struct {
 	Shards []uint32 // to be allocated
 	Class  string   // the selector of the names that it is about (classes.go)
 
-	cause     Cause
-	load      pluginapi.ShardLoads // of all shards, whatever Input shows of them
-	members   []sharding.Member    // of the nodes in Input
-	permitted []int                // the candidates before prefer has narrowed them
-	epochs    []sharding.Epoch     // of Shards, at the time of the call
-	began     sharding.Instant
-	pass      uint64         // the log index of the rebalance that it belongs to, or 0
-	trigger   protocol.Cause // of a rebalance
-	resumes   bool           // a rebalance that goes on where the one before was cut short
+	cause   Cause
+	load    pluginapi.ShardLoads // of all shards, whatever Input shows of them
+	members []sharding.Member    // of the nodes in Input
+	choice  choice               // of its candidates
+	epochs  []sharding.Epoch     // of Shards, at the time of the call
+	began   sharding.Instant
+	pass    uint64         // the log index of the rebalance that it belongs to, or 0
+	trigger protocol.Cause // of a rebalance
+	resumes bool           // a rebalance that goes on where the one before was cut short
 }
 
 // Reply is the end of a Call. If the verdict is VerdictOK, the caller has checked Homes or Plan against the input.
@@ -88,45 +87,6 @@ type Reply struct {
 	MostShards int
 }
 
-// newCall returns a call whose candidates have yet to be narrowed.
-func (s *Scheduler) newCall(op pluginapi.Op, cause Cause) *Call {
-	return s.newCallAmong(op, cause, s.hosts.findCandidates(s.view.Living()))
-}
-
-func (s *Scheduler) newCallAmong(op pluginapi.Op, cause Cause, candidates []sharding.Member) *Call {
-	seq, spec := s.view.Strategy()
-	c := &Call{Op: op, Seq: seq, Spec: *spec, cause: cause, began: s.view.Now()}
-	c.Input, c.members = s.view.Input(candidates, func(i uint32) bool {
-		return s.failures.backoffs.active(shardKey(ownerMoves, i), c.began)
-	})
-	c.load = c.Input.Load
-	s.waits.show(c.Input)
-	s.view.hideUnfitWorkers(c)
-	if op == pluginapi.OpRebalance && s.view.Fleet != nil {
-		s.refusals.showRefused(c.Input)
-	}
-	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
-	return c
-}
-
-// rebalanceCall returns a call for one class.
-func (s *Scheduler) rebalanceCall(class int) *Call {
-	c := s.newCallAmong(pluginapi.OpRebalance, Rebalance, s.hosts.ofClass(Rebalance, class))
-	s.view.narrow(c)
-	s.view.showClass(c, class)
-	return c
-}
-
-// Input returns what the strategy would be shown now about the shards without a rule of their own, and the process of
-// each of its nodes.
-func (s *Scheduler) Input() (*pluginapi.Snapshot, []sharding.Member) { return s.ClassInput(0) }
-
-// ClassInput is Input for any class.
-func (s *Scheduler) ClassInput(class int) (*pluginapi.Snapshot, []sharding.Member) {
-	c := s.rebalanceCall(class)
-	return c.Input, c.members
-}
-
 func (s *Scheduler) ask(c *Call) {
 	s.moves.deciding, s.call = true, c
 	s.view.Ask(c)
@@ -136,17 +96,13 @@ func (s *Scheduler) ask(c *Call) {
 // call is about one class, so the others are deferred.
 func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 	v := s.view
-	parts := s.hosts.byClass(shards)
+	parts := s.view.constraints.Groups(shards, s.hosts.width)
 	for _, part := range parts[1:] {
 		s.deferred = append(s.deferred, deferredCall{cause, part, v.Cluster().Index()})
 	}
 	shards = parts[0]
-	candidates := s.hosts.ofClass(cause, v.ClassOf(shards[0]))
-	if cause == Displacement {
-		candidates = s.displacer.outside(candidates)
-	}
-	c := s.widen(s.allocationCall(cause, shards, candidates))
-	if !v.hasModule() || v.Named() && len(candidates) == 0 {
+	c := s.allocationCall(cause, shards)
+	if !v.hasModule() || v.Named() && len(c.choice.candidates) == 0 {
 		s.allocated(c, &Reply{Verdict: "no_strategy", Homes: Fallback(c.Input, c.Shards)})
 		return
 	}
@@ -154,63 +110,6 @@ func (s *Scheduler) askForOwners(cause Cause, shards []uint32) {
 		s.group.allocation = c
 	}
 	s.ask(c)
-}
-
-// allocationCall returns a call that offers those of some candidates that suit all its shards best.
-func (s *Scheduler) allocationCall(cause Cause, shards []uint32, candidates []sharding.Member) *Call {
-	v := s.view
-	c := s.newCallAmong(pluginapi.OpAllocate, cause, candidates)
-	in := c.Input
-	c.Shards, in.Seed = shards, Mix(v.Cluster().Index()^uint64(shards[0])<<32^uint64(len(shards)))
-	for _, i := range shards {
-		c.epochs = append(c.epochs, v.Shard(i).Epoch)
-		if cause == Reallocation && !v.Busy(i) { // it is asked as for any shard that it has set free
-			in.Owners[i] = pluginapi.NoOwner
-		}
-	}
-	if cause == Reallocation {
-		c.pass, _, _ = v.LastPass()
-	}
-	if cause == Evacuation { // all its shards have the same owner
-		owner := v.ownerOf(shards[0]).Member
-		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return v.Health().Cut(owner, c.members[n]) })
-	}
-	if cause == Drain {
-		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
-			return slices.ContainsFunc(shards, func(i uint32) bool { return s.failures.backsOffFrom(i, c.members[n]) })
-		})
-	}
-	if cause == Evacuation || cause == Drain {
-		s.failures.targets.exclude(c)
-		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
-			return s.failures.backoffs.active(storeKey(copiesTo, v.NodeOf(c.members[n]).Store), v.Now())
-		})
-	}
-	permitted := in.Candidates  // a pin holds even where its shard fails
-	if cause != PreferredNode { // a less preferred worker is better than one on which the shard fails
-		v.avoidFailedWorkers(c, s.allocator.pending)
-	}
-	v.narrow(c)
-	v.showClass(c, v.ClassOf(shards[0]))
-	c.permitted = permitted
-	return c
-}
-
-// Fallback allocates shards for a strategy that has failed. A shard goes to a candidate with an in-sync standby, or
-// else to the one that the built-in hash chooses.
-func Fallback(in *pluginapi.Snapshot, shards []uint32) pluginapi.Homes {
-	homes, err := hash.Strategy{}.Allocate(in, shards)
-	if err != nil {
-		panic("scheduler: the built-in hash failed: " + err.Error()) // it has no way to fail
-	}
-	for k, i := range shards {
-		for _, standbys := range [...][]uint32{in.Standby2, in.Standby} { // the first one wins
-			if standbys != nil && standbys[i] != pluginapi.NoOwner && in.IsCandidate(int(standbys[i])) {
-				homes.Nodes[k] = int(standbys[i])
-			}
-		}
-	}
-	return homes
 }
 
 // Pending returns the call in progress, or nil.
@@ -239,7 +138,7 @@ func (s *Scheduler) Finish(r *Reply) bool {
 	case r.Verdict == VerdictLoading:
 		s.awaitModule(c)
 	case c.cause != Reallocation: // only the strategy wanted that move
-		r.Homes = s.rules.fallback(c)
+		r.Homes = s.view.fallback(c)
 		s.allocated(c, r)
 	}
 	return true
@@ -262,11 +161,8 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	exchanged := 0 // how many of them wait for the other shard of an exchange
 	for k, i := range c.Shards {
 		owners[k] = c.memberAt(r.Homes.Nodes[k])
-		if pin := s.view.Pin(i); pin != "" { // it holds whatever the strategy says
-			if n := c.Input.NodeIndex(string(pin)); slices.Contains(c.permitted, n) &&
-				!s.rules.forbids(i, c.members[n]) {
-				owners[k] = c.members[n]
-			}
+		if pinned := s.view.pinnedOwner(c, i); !pinned.IsZero() {
+			owners[k] = pinned
 		}
 		if owners[k].IsZero() {
 			declined = append(declined, i)
@@ -278,8 +174,8 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 				if s.awaitsPartner(c, i) {
 					exchanged++
 				}
-				p.declined, p.eager = true, s.awaitsPartner(c, i) || s.rules.hasLimits()
-				s.retryOversized(i, &p)
+				p.declined, p.eager = true, s.awaitsPartner(c, i) || s.view.constraints.HasLimits()
+				s.view.retryOversized(i, &p)
 				s.allocator.pending[i] = p
 			}
 		}
@@ -287,7 +183,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	if r.Verdict == VerdictOK && len(declined) > exchanged {
 		s.allocator.warnDeclined(c, len(declined)-exchanged, r.Homes.Reason)
 	}
-	s.view.trimOwners(c.Shards, owners)
+	s.view.dropExcluded(c.Shards, owners)
 	for k, i := range c.Shards {
 		if owners[k].IsZero() {
 			s.displacer.add(i)
@@ -308,7 +204,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	for k, i := range c.Shards {
 		in := s.view.intent(c.cause, i, owners[k], r.reason(k))
 		if c.cause == Reallocation {
-			in.Reason = s.rules.reason(i, in.Reason)
+			in.Reason = s.view.reasonToLeave(i, in.Reason)
 		}
 		// A worker that ends does not wait for a successor. If the shard has moved since the call, the cause may be
 		// gone.
@@ -319,7 +215,34 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	if len(b.admitted) < len(c.Shards) {
 		s.drainer.retryAt = s.view.nextInterval()
 	}
-	s.start(c.decision(policies[c.cause].logged[0], r, r.Homes.Reason), b.admitted)
+	s.start(c.decision(sourceRules[c.cause].logged[0], r, r.Homes.Reason), b.admitted)
+}
+
+// pinnedOwner returns the node to which a shard of an allocation goes whatever the strategy says, or zero.
+func (v *View) pinnedOwner(c *Call, i uint32) sharding.Member {
+	pin := v.Pin(i)
+	if pin == "" {
+		return sharding.Member{}
+	}
+	who := c.memberAt(c.Input.NodeIndex(string(pin)))
+	if !containsMember(c.choice.permitted, who) || v.masked(maskRules, i, who).Forbids() {
+		return sharding.Member{}
+	}
+	return who
+}
+
+// dropExcluded removes the owners that a strategy should not have chosen, since it does not know every constraint.
+func (v *View) dropExcluded(shards []uint32, owners []sharding.Member) {
+	if v.Fleet == nil {
+		return
+	}
+	given := map[sharding.Member]int{}
+	for k, who := range owners {
+		given[who]++
+		if given[who] > v.Capacity(v.Cluster().SlotOf(who)) || v.Fleet.Quarantined(shards[k]) {
+			owners[k] = sharding.Member{}
+		}
+	}
 }
 
 // reason returns what the strategy said about the k-th shard of an allocation.

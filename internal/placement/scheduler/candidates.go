@@ -97,8 +97,10 @@ func (h *hosts) update(living []sharding.Member, keeping bool) (changed hostChan
 }
 
 // isCandidate reports whether a member may get shards.
-func (h *hosts) isCandidate(who sharding.Member) bool {
-	list := h.candidates
+func (h *hosts) isCandidate(who sharding.Member) bool { return containsMember(h.candidates, who) }
+
+// containsMember searches an ordered list.
+func containsMember(list []sharding.Member, who sharding.Member) bool {
 	i := sort.Search(len(list), func(i int) bool { return !list[i].Less(who) })
 	return i < len(list) && list[i] == who
 }

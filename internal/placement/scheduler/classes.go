@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -15,23 +14,13 @@ import (
 // nothing of them: each call is about one class, and offers only its workers (decision.ClassView). The class with the
 // fewest workers comes first, because the others can make way for it. A type without names has only class 0.
 
-// inClass returns those of some members that a class permits.
-func (v *View) inClass(class int, members []sharding.Member) []sharding.Member {
-	if class == 0 {
-		return members
-	}
-	return slices.DeleteFunc(slices.Clone(members), func(who sharding.Member) bool {
-		return !v.NodeOf(who).InClass(class)
-	})
-}
-
 // ofClass returns the candidates for a class. For a shard without an owner they are the healthiest of the permitted
 // workers, since any owner is better than none.
 func (h *hosts) ofClass(cause Cause, class int) []sharding.Member {
 	if cause == Allocation {
-		return h.findCandidates(h.view.inClass(class, h.view.Living()))
+		return h.findCandidates(h.view.constraints.InClass(class, h.view.Living()))
 	}
-	return h.view.inClass(class, h.findCandidates(h.view.Living()))
+	return h.view.constraints.InClass(class, h.findCandidates(h.view.Living()))
 }
 
 // width returns how many candidates a class permits.
@@ -40,34 +29,9 @@ func (h *hosts) width(class int) int {
 		h.widths, h.widthsAt = map[int]int{}, v.Cluster().Index()
 	}
 	if _, known := h.widths[class]; !known {
-		h.widths[class] = len(h.view.inClass(class, h.candidates))
+		h.widths[class] = len(h.view.constraints.InClass(class, h.candidates))
 	}
 	return h.widths[class]
-}
-
-// byClass divides some shards by their classes, the narrowest first. Each part keeps their order.
-func (h *hosts) byClass(shards []uint32) [][]uint32 {
-	v := h.view
-	if !v.Named() {
-		return [][]uint32{shards}
-	}
-	parts := make([][]uint32, len(v.Classes()))
-	for _, i := range shards {
-		parts[v.ClassOf(i)] = append(parts[v.ClassOf(i)], i)
-	}
-	parts = slices.DeleteFunc(parts, func(part []uint32) bool { return part == nil })
-	slices.SortStableFunc(parts, func(a, b []uint32) int {
-		return cmp.Compare(h.width(v.ClassOf(a[0])), h.width(v.ClassOf(b[0])))
-	})
-	return parts
-}
-
-// showClass limits the input of a call to a class. Its candidates must be final.
-func (v *View) showClass(c *Call, class int) {
-	if v.Named() {
-		c.Class = v.Classes()[class].Require
-		c.Input = decision.ClassView(c.Input, func(i uint32) bool { return v.Wanted(i) && v.ClassOf(i) == class })
-	}
 }
 
 // nextClass cuts the shards of an allocation to one class, and postpones those whose workers are full or absent. A
@@ -78,7 +42,7 @@ func (a *allocator) nextClass(shards []uint32) []uint32 {
 		return shards
 	}
 	var first, last [][]uint32
-	for _, part := range a.hosts.byClass(shards) {
+	for _, part := range a.view.constraints.Groups(shards, a.hosts.width) {
 		if slices.ContainsFunc(part, func(i uint32) bool { return a.pending[i].notBefore == 0 }) {
 			first = append(first, part)
 		} else {
@@ -103,34 +67,10 @@ func (a *allocator) nextClass(shards []uint32) []uint32 {
 			a.warnNoCandidatesAt = v.Now().Add(warnDeclinedEvery)
 			v.Note(Note{Kind: NoteNoCandidates, Warning: true, Count: len(part), Text: fmt.Sprintf(
 				"%s of %s, such as %s: %s", Count(len(part), "shard"), v.Name(), v.Label(part[0]),
-				v.unmatched(part[0]))})
+				v.noNodeFor(part[0], v.Living()))})
 		}
 	}
 	return nil
-}
-
-func (v *View) unmatched(i uint32) string {
-	if slices.ContainsFunc(v.Slots(), func(n uint32) bool { return v.Node(n).Forbidden && v.Permits(i, n) }) {
-		return fmt.Sprintf("no available worker matches both its require = %q and that of the type: start one, or "+
-			"change one of the rules", v.Item(i).Require)
-	}
-	return fmt.Sprintf("no available worker matches its require = %q: start one, or put the name with another rule",
-		v.Item(i).Require)
-}
-
-// waitsForClass says why the rule of its name leaves a shard without a candidate, or returns "".
-func (h *hosts) waitsForClass(cause Cause, i uint32) string {
-	v := h.view
-	if v.ClassOf(i) == 0 {
-		return ""
-	}
-	switch workers := h.ofClass(cause, v.ClassOf(i)); {
-	case len(workers) == 0:
-		return v.unmatched(i)
-	case !slices.ContainsFunc(workers, v.hasCapacity):
-		return fmt.Sprintf("the workers that match its require = %q are at worker.max_shards", v.Item(i).Require)
-	}
-	return ""
 }
 
 // deferredCall has admitted moves without a target, which wait for the call about their class.

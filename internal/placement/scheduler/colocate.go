@@ -5,7 +5,6 @@ import (
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/pluginapi"
 )
 
 // A type with colocate_with is a follower. Its shard i follows shard i mod N of the leading type, which has the same
@@ -26,10 +25,10 @@ import (
 // colocator is the source for the owners and standbys that are apart from those of their leading shards.
 type colocator struct {
 	env
-	failures *failures
-	budget   *budget
-	standbys standbyMover
-	newCall  func(pluginapi.Op, Cause) *Call // its input has the sizes of the shards
+	failures  *failures
+	budget    *budget
+	standbys  standbyMover
+	wholeCall func() *Call // its input has the sizes of the shards
 
 	all      bool         // every shard has to be checked
 	changed  ShardQueue   // these have to
@@ -89,7 +88,7 @@ func (c *colocator) run() {
 func (c *colocator) measure() {
 	v := c.view
 	if seq, _ := v.Strategy(); v.Now() >= c.budget.measureAt || c.budget.strategy != seq {
-		c.budget.measure(c.newCall(pluginapi.OpRebalance, Colocation))
+		c.budget.measure(c.wholeCall())
 		c.budget.measureAt = v.Now().Add(max(v.config.RebalanceInterval, 50*ScanInterval(int(v.NumShards()))))
 		c.budget.deferred = nil
 	}

@@ -48,7 +48,7 @@ func (d *displacer) run() {
 		return !d.pending(i) && (v.Busy(i) || !v.hasToLeave(i))
 	})
 	clear(d.waiting)
-	for _, part := range d.hosts.byClass(waiting) {
+	for _, part := range d.view.constraints.Groups(waiting, d.hosts.width) {
 		b := d.newBatch(Displacement)
 		d.class = v.ClassOf(part[0])
 		d.plan(&b, part)
@@ -70,7 +70,7 @@ func (d *displacer) outside(members []sharding.Member) []sharding.Member {
 // plan divides the waiting names of a class among its workers, and admits the moves that make room for them.
 func (d *displacer) plan(b *batch, waiting []uint32) {
 	v := d.view
-	workers := v.inClass(d.class, d.hosts.candidates)
+	workers := v.constraints.InClass(d.class, d.hosts.candidates)
 	targets := slices.DeleteFunc(d.outside(d.hosts.candidates), func(who sharding.Member) bool {
 		return !v.hasCapacity(who) || !v.Fleet.Proven(who)
 	})
@@ -87,7 +87,7 @@ func (d *displacer) plan(b *batch, waiting []uint32) {
 		for j := 0; j < min(len(waiting), maxPlaced) && len(placed)*len(workers) < len(waiting); j++ {
 			with := append(placed, waiting[j])
 			n := sort.Search(len(movable)+1, func(n int) bool { return d.fits(with, movable[:n], workers[k]) })
-			if n <= len(movable) && !v.rules.forbids(waiting[j], workers[k]) {
+			if n <= len(movable) && !v.masked(maskRules, waiting[j], workers[k]).Forbids() {
 				placed, needed = with, n
 			}
 		}
@@ -102,7 +102,7 @@ func (d *displacer) plan(b *batch, waiting []uint32) {
 func (d *displacer) movable(slot uint32, targets []sharding.Member) []uint32 {
 	v := d.view
 	return slices.DeleteFunc(v.ShardsOf(slot), func(i uint32) bool {
-		takes := func(who sharding.Member) bool { return !v.rules.forbids(i, who) && v.rules.Exceeded(i, who) == "" }
+		takes := func(who sharding.Member) bool { return !v.masked(maskFits, i, who).Excludes() }
 		return v.Owner(i) != slot || v.State(i) != protocol.Homed || v.ClassOf(i) == d.class || v.Held(i) ||
 			v.isSuspect(i) || !slices.ContainsFunc(targets, takes)
 	})
@@ -110,9 +110,7 @@ func (d *displacer) movable(slot uint32, targets []sharding.Member) []uint32 {
 
 // fits reports whether a worker has room for some shards once others have left it.
 func (d *displacer) fits(shards, leaving []uint32, who sharding.Member) bool {
-	r := d.view.rules
-	if d.view.Capacity(d.view.NodeOf(who).Slot)+len(leaving) < len(shards) {
-		return false
-	}
-	return !r.hasLimits() || r.nodeOf(who) >= 0 && r.limits().FitsInstead(shards, leaving, r.nodeOf(who))
+	v, last := d.view, len(shards)-1
+	verdict := v.constraints.CheckExchange(shards[last], v.NodeOf(who).Slot, shards[:last], leaving)
+	return !verdict.Excludes()
 }

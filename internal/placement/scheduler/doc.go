@@ -8,7 +8,7 @@
 //	                     └──▶ refusal, which is kept for the operator
 //
 // A source says what it wants and why: a drain wants a node empty, a strategy wants a balance. It does not decide
-// whether now is a good time. One function does that, by the table in policy.go, which has a row for each source. To
+// whether now is a good time. One function does that, by the table in source_rules.go, which has a row for each source. To
 // learn why a shard moved or did not, read that table. [SourceOf] finds the row of a shard's last move.
 //
 // The table also lists the sources that do not pass admit. Allocation and standby repair are never refused, and
@@ -24,7 +24,7 @@
 // to the log. Whatever else it needs is a field of its type: a shared service such as the copy budget, or a narrow
 // function or interface of another source. The [Scheduler] connects them, and tells them of events (events.go).
 //
-// To add a source, give it a [Cause] and a row in policy.go, write its run method, and list it in
+// To add a source, give it a [Cause] and a row in source_rules.go, write its run method, and list it in
 // Scheduler.initSources. If its moves can wait for an idle shard, Scheduler.isWanted says when they are given up.
 // Limits and guards that differ for workers or proxies are in a second table, in kinds.go.
 //

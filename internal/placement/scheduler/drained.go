@@ -115,7 +115,7 @@ func (d *drainReturner) run() {
 			delete(d.shards, i)
 		case back && !b.full() && !v.mustLeave(v.ownerOf(i), i):
 			r := d.admit(&b, v.intent(DrainReturn, i, previous, reasonDrainReturn))
-			if r.reason == outranked || d.colocation.follows(i) || v.rules.forbids(i, previous) {
+			if r.reason == outranked || d.colocation.follows(i) || v.masked(maskRules, i, previous).Forbids() {
 				delete(d.shards, i) // waiting would not help
 			}
 		}
@@ -145,7 +145,7 @@ func (d *drainReturner) preallocate(a assigner, shards []uint32) (others []uint3
 	for _, i := range shards {
 		until, previous := d.keptUntil(i, keepFor), v.NodeNamed(d.shards[i].from).Member
 		switch {
-		case v.rules.forbids(i, previous),
+		case v.masked(maskRules, i, previous).Forbids(),
 			d.hosts.isCandidate(previous) && given[previous] >= v.Capacity(v.Cluster().SlotOf(previous)):
 			others = append(others, i)
 		case until != 0 && d.hosts.isCandidate(previous):

@@ -27,7 +27,7 @@ func (s *Scheduler) UpdateCandidates(living []sharding.Member) (again bool) {
 		s.standbyRepairer.all = true
 	}
 	if changed.candidates {
-		s.rules.dirty = true
+		s.view.constraints.Policy.MembersChanged()
 		s.Rescan()
 		s.returner.next, s.drainReturner.next = 0, 0
 		s.rebalancer.due, s.rebalancer.moved = protocol.CauseMembership, nil
@@ -49,7 +49,7 @@ func (s *Scheduler) ShardChanged(i uint32) {
 	}
 	moving := len(s.moves.moving)
 	s.moves.follow(i, shard)
-	s.rules.usage.counted = nil
+	s.view.constraints.ShardChanged()
 	if len(s.moves.moving) < moving {
 		s.allocator.freed, s.allocator.due = true, 0
 	}
@@ -149,7 +149,8 @@ func (s *Scheduler) OwnerAnswered(from sharding.Member, answer *protocol.ShardsI
 func (s *Scheduler) MembersChanged() {
 	s.Rescan()
 	s.drainReturner.followShutdowns()
-	s.standbyRepairer.all, s.evacuator.next, s.rules.dirty = true, 0, true
+	s.standbyRepairer.all, s.evacuator.next = true, 0
+	s.view.constraints.Policy.MembersChanged()
 }
 
 // Rescan follows a change that may let a pinned or draining shard move.

@@ -1,8 +1,8 @@
 package scheduler
 
 import (
-	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/protocol"
@@ -16,12 +16,8 @@ func (s *Scheduler) Explain(i uint32) string {
 	_, requested := s.allocator.pending[i]
 	unallocated := shard.Owner == 0 && !shard.HasState
 	keptUntil := s.drainReturner.keptUntil(i, s.view.LongestKeepFor())
-	var ruled string
-	if unallocated && requested {
-		ruled = cmp.Or(s.hosts.waitsForClass(Allocation, i), s.rules.waitsFor(i, s.hosts.findHosts(s.view.Living())))
-	} else if s.view.mustLeave(owner, i) || s.rules.forbids(i, owner.Member) {
-		ruled = cmp.Or(s.hosts.waitsForClass(Drain, i), s.rules.waitsFor(i, s.hosts.candidates))
-	}
+	policy := &s.view.constraints.Policy
+	ruled, rules := s.NoNode(i), policy.Describe(policy.RulesOf(i))
 	switch refused := s.refusals.explain(i); {
 	case !s.view.Wanted(i) && shard.Owner == 0:
 		return "it is paused: drover shard resume starts it"
@@ -41,24 +37,22 @@ func (s *Scheduler) Explain(i uint32) string {
 		return ""
 	case (unallocated || s.view.mustLeave(owner, i)) && s.hosts.gatherUntil != 0:
 		return fmt.Sprintf("the %ss of the type are still joining", s.view.ownerNoun())
+	case ruled != "":
+		return ruled
 	case unallocated && len(s.hosts.candidates) == 0:
 		return fmt.Sprintf("no %s can be its owner: it must %s", s.view.ownerNoun(), s.view.Requirements())
 	case s.view.mustLeave(owner, i) && len(s.hosts.candidates) == 0:
 		return fmt.Sprintf("it cannot leave %s %s, because no other %[1]s can be its owner: it must %[3]s",
 			s.view.ownerNoun(), owner.Member.Node, s.view.Requirements())
-	case ruled != "":
-		return ruled
-	case unallocated && s.view.Now() < s.allocator.pending[i].backoff && s.rules.of(i) != "":
+	case unallocated && s.view.Now() < s.allocator.pending[i].backoff && rules != "":
 		return fmt.Sprintf("it keeps failing, and is tried again in %s on a %s that the policy's %s permits",
-			s.view.timeUntil(s.allocator.pending[i].backoff), s.view.ownerNoun(), s.rules.of(i))
+			s.view.timeUntil(s.allocator.pending[i].backoff), s.view.ownerNoun(), rules)
 	case refused != "":
 		return refused
 	case unallocated && s.view.Now() < s.allocator.pending[i].backoff:
 		return "it keeps failing, and is tried again in " + s.view.timeUntil(s.allocator.pending[i].backoff).String()
 	case unallocated && s.starts.available() == 0:
 		return "it waits for its turn, because of worker.start_rate"
-	case unallocated && !s.hosts.anyCapacity():
-		return "all available workers are at worker.max_shards: start another, or raise it"
 	case unallocated && !requested:
 		return "it gets an owner with its first message"
 	case unallocated || s.view.mustLeave(owner, i):
@@ -68,6 +62,56 @@ func (s *Scheduler) Explain(i uint32) string {
 		return "too few nodes can have its standbys: they must " + s.view.Requirements()
 	}
 	return ""
+}
+
+// NoNode says which constraints leave no node for a shard that needs an owner, or has to leave its own. Otherwise it
+// returns "".
+func (s *Scheduler) NoNode(i uint32) string {
+	v, owner := s.view, s.view.ownerOf(i)
+	if owner.Slot == 0 && s.allocator.isPending(i) {
+		return withPrefix("it waits, because ", v.noNodeFor(i, v.Living()))
+	}
+	if owner.Slot == 0 || v.Busy(i) {
+		return ""
+	}
+	isMisplaced := v.verdict(i, owner.Member).Forbids() && !owner.Keeps()
+	if !isMisplaced && !v.mustLeave(owner, i) {
+		return ""
+	}
+	// A shard that is served does not go to a less healthy node. A forbidden one is no candidate, but is to be named.
+	others := slices.DeleteFunc(slices.Clone(v.Living()), func(who sharding.Member) bool {
+		isNamed := s.hosts.isCandidate(who) || v.NodeOf(who).Forbidden
+		return who == owner.Member || !isNamed
+	})
+	return withPrefix(fmt.Sprintf("it cannot leave %s %s, because ", v.ownerNoun(), owner.Member.Node),
+		v.noNodeFor(i, others))
+}
+
+// withPrefix returns "" for an empty text.
+func withPrefix(prefix, text string) string {
+	if text == "" {
+		return ""
+	}
+	return prefix + text
+}
+
+// noNodeFor gives the verdicts on those of some nodes that host the type and do not drain, if all of them exclude a
+// shard. It returns "" if one does not, or if there is no such node.
+func (v *View) noNodeFor(i uint32, nodes []sharding.Member) string {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(who sharding.Member) bool {
+		n := v.NodeOf(who)
+		return !n.Hosts || n.Drains && !n.DrainsByRule
+	})
+	selected, refused := v.constraints.Select(i, nodes)
+	if len(selected) > 0 || len(refused) == 0 {
+		return ""
+	}
+	reasons := refused.String()
+	if v.constraints.IsOversized(i, nodes) {
+		reasons += "; it would not even fit alone"
+	}
+	return fmt.Sprintf("no available %s may take it: %s: add one that may, or %s", v.ownerNoun(), reasons,
+		refused[0].Remedy())
 }
 
 // Apart says why a shard is on another node than its leading shard. It is empty if it is not, or has no owner.

@@ -34,22 +34,22 @@ func (f failedTargets) follow(i, owner uint32) {
 	}
 }
 
-// exclude removes the candidates that have failed for any shard of a call. If none would remain, the shards begin anew.
-func (f failedTargets) exclude(c *Call) {
+// among returns the targets that have failed for any of some shards. If those are all the candidates, the shards begin
+// anew.
+func (f failedTargets) among(shards []uint32, candidates []sharding.Member) map[sharding.Member]bool {
 	failed := map[sharding.Member]bool{}
-	for _, i := range c.Shards {
+	for _, i := range shards {
 		for _, target := range f[i].targets {
 			failed[target] = true
 		}
 	}
-	rest := slices.DeleteFunc(slices.Clone(c.Input.Candidates), func(n int) bool { return failed[c.members[n]] })
-	if len(rest) > 0 {
-		c.Input.Candidates = rest
-		return
+	if slices.ContainsFunc(candidates, func(who sharding.Member) bool { return !failed[who] }) {
+		return failed
 	}
-	for _, i := range c.Shards {
+	for _, i := range shards {
 		delete(f, i)
 	}
+	return nil
 }
 
 // repeatsFailure reports whether an intent would keep a shard from leaving its owner, by a copy that has failed before.

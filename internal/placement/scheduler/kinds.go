@@ -4,12 +4,12 @@ import (
 	"github.com/droverhq/drover/internal/placement/metadata"
 )
 
-// kind is a row of the table below. It has the limits and guards that depend on what a type places, whereas policy.go
+// kind is a row of the table below. It has the limits and guards that depend on what a type places, whereas source_rules.go
 // has those that depend on the source of a move.
 type kind struct {
-	// few is the limit that applies where a policy says few.
+	// few is the limit that applies where a sourceRule says few.
 	few limit
-	// batchLimit returns how many moves of a cause may begin now, whatever its policy allows. nil sets no limit.
+	// batchLimit returns how many moves of a cause may begin now, whatever its sourceRule allows. nil sets no limit.
 	batchLimit func(*startLimiter, Cause) int
 	// fixedWindow says that paced moves are limited by startLimiter.window, and not by how long they take.
 	fixedWindow bool

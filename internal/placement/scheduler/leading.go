@@ -51,7 +51,7 @@ func (v *View) leadOf(i uint32) metadata.Shard {
 // mayFollowTo reports whether a shard may follow to the node in a slot.
 func (c *colocation) mayFollowTo(i, slot uint32) bool {
 	who := c.view.Node(slot).Member
-	return slot != 0 && c.view.Pin(i) == "" && c.hosts.isCandidate(who) && !c.view.rules.forbids(i, who)
+	return slot != 0 && c.view.Pin(i) == "" && c.hosts.isCandidate(who) && !c.view.masked(maskRules, i, who).Forbids()
 }
 
 // isLed reports whether a shard belongs on the node of its leading shard. Weaker causes then leave it alone.
@@ -67,7 +67,7 @@ func (c *colocation) follows(i uint32) bool {
 		return false
 	}
 	n := c.view.Node(c.view.leadOf(i).Owner)
-	return !excludes(n) && !c.view.rules.forbids(i, n.Member) || c.destination(i) != nil
+	return !excludes(n) && !c.view.masked(maskRules, i, n.Member).Forbids() || c.destination(i) != nil
 }
 
 // mayRebalance reports whether the strategy has shards to balance. That of a follower has those that cannot follow.
@@ -77,7 +77,7 @@ func (c *colocation) mayRebalance() bool {
 		return true
 	}
 	if !slices.ContainsFunc(v.Slots(), func(slot uint32) bool { return excludes(v.Node(slot)) }) &&
-		!slices.Contains(l.view.Owners(), 0) && !v.rules.hasAny() {
+		!slices.Contains(l.view.Owners(), 0) && !v.constraints.Policy.Binds() {
 		return false
 	}
 	v.Charge(int(v.NumShards()), CostOfRecord)

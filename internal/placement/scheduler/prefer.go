@@ -54,22 +54,6 @@ func (h *hosts) isOutranked(n *metadata.Node) bool {
 	return len(h.preferred) > 0 && n.Rank > h.view.rankOf(h.preferred[0])
 }
 
-// narrow leaves only the most preferred candidates in the input of a call. Before that, it removes those for which a
-// Require traps, since one would fail the whole call.
-func (v *View) narrow(c *Call) {
-	c.permitted = c.Input.Candidates
-	in := c.Input
-	if len(v.rules.terms.Failed) > 0 {
-		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return v.rules.traps(c.members[n]) })
-	}
-	if v.HasPreference() {
-		in.Candidates = selector.MostPreferred(in.Candidates, func(n int) int { return v.rankOf(c.members[n]) })
-	}
-}
-
-// narrowed reports whether narrow has hidden candidates from the strategy. Then it cannot place the standbys well.
-func (c *Call) narrowed() bool { return len(c.Input.Candidates) < len(c.permitted) }
-
 // awaitsStability reports whether an intent would copy a shard to preferred nodes that have only just changed.
 func (h *hosts) awaitsStability(in *Intent) bool {
 	owner := h.view.ownerOf(in.Shard)
@@ -102,7 +86,7 @@ func (p *preferrer) run() {
 			p.cursor = 0
 		}
 		if i := uint32(p.cursor); worse.Has(owners[i]) && v.Pin(i) == "" && !p.colocation.isLed(i) &&
-			slices.ContainsFunc(p.hosts.preferred, func(who sharding.Member) bool { return !v.rules.forbids(i, who) }) {
+			slices.ContainsFunc(p.hosts.preferred, func(who sharding.Member) bool { return !v.masked(maskRules, i, who).Forbids() }) {
 			found++
 			hasStandby := p.promote(&promotions, i)
 			if !hasStandby {

@@ -87,7 +87,7 @@ func (q *quarantine) canBeSpare(who sharding.Member) bool {
 	needsIt := func(i uint32) bool { // no other worker is permitted
 		class := v.ClassOf(i)
 		return class != 0 && !v.Fleet.Quarantined(i) &&
-			!slices.ContainsFunc(v.inClass(class, q.hosts.candidates), isOther)
+			!slices.ContainsFunc(v.constraints.InClass(class, q.hosts.candidates), isOther)
 	}
 	return !slices.ContainsFunc(v.Pinned(), isPinnedHere) &&
 		!slices.ContainsFunc(v.ShardsOf(v.NodeOf(who).Slot), needsIt) &&
@@ -95,7 +95,7 @@ func (q *quarantine) canBeSpare(who sharding.Member) bool {
 }
 
 func (q *quarantine) permits(i uint32, who sharding.Member) bool {
-	return !q.view.rules.forbids(i, who) && !q.view.PinnedElsewhere(i, who)
+	return !q.view.masked(maskRules, i, who).Forbids() && !q.view.PinnedElsewhere(i, who)
 }
 
 // preallocate gives a quarantined shard to the spare if that is free, and lets the others wait.
@@ -161,14 +161,4 @@ func (v *View) nextPart(shards []uint32, workers int) []uint32 {
 	})
 	parts := min(workers, maxParts)
 	return shards[:min(len(shards), (suspects+parts-1)/parts)]
-}
-
-// keepApart leaves one candidate in an allocation of suspects.
-func (v *View) keepApart(c *Call) {
-	i, in := c.Shards[0], c.Input
-	workers := make([]sharding.Member, len(in.Candidates))
-	for k, n := range in.Candidates {
-		workers[k] = c.members[n]
-	}
-	in.Candidates = []int{slices.Index(c.members, v.Fleet.Apart(i, workers))}
 }

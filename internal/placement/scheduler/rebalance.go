@@ -70,9 +70,9 @@ type rebalancer struct {
 
 // caller calls the strategy. Scheduler implements it, and gives the plan to rebalancer.takePlan.
 type caller interface {
-	rebalanceCall(class int) *Call
+	passCall(class int) *Call
 	ask(*Call)
-	permittedCandidates(Cause, uint32) []sharding.Member
+	widerNodes(Cause, uint32) []sharding.Member
 }
 
 func (r *rebalancer) hasQueuedMoves() bool { return len(r.queue) > 0 }
@@ -143,11 +143,8 @@ func (r *rebalancer) beginPass(trigger protocol.Cause, resumes bool) {
 			r.due = trigger
 			return
 		}
-		c := r.rebalanceCall(r.class)
-		r.colocation.holdFollowing(c.Input)
-		index, seed, now := v.LastPass()
-		c.Input.Seed, c.Input.Now = seed, uint64(max(now, 0))
-		c.pass, c.trigger, c.resumes = index, trigger, resumes
+		c := r.passCall(r.class)
+		c.trigger, c.resumes = trigger, resumes
 		r.ask(c)
 	})
 }
@@ -166,7 +163,7 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 	b.trial = new(r.budget.CopyBudget)
 	affordable := 0
 	intent := func(mv pluginapi.Move) Intent {
-		return v.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), v.rules.reason(mv.Shard, mv.Reason))
+		return v.intent(Rebalance, mv.Shard, c.memberAt(mv.Target), v.reasonToLeave(mv.Shard, mv.Reason))
 	}
 	for k := 0; k < len(plan.Moves); k++ {
 		mv, in := plan.Moves[k], intent(plan.Moves[k])
@@ -177,13 +174,13 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 		}
 		// State needs a target before it can leave, and so does a shard that is to be prepared.
 		in.open = in.Target.IsZero() && (v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil ||
-			v.Prepares(v.Owner(mv.Shard)) && !v.rules.leavesForbidden(&in))
+			v.Prepares(v.Owner(mv.Shard)) && !v.leavesForbidden(&in))
 		refused := r.admit(&b, in)
 		if refused.reason != overBudget {
 			affordable++
 		}
 	}
-	r.admitStranded(&b, c, plan)
+	r.admitMisplaced(&b, c, plan)
 	r.planStandbys(c, &standbyPlan{moves: plan.Standbys, ownersMove: affordable > 0, trial: b.trial})
 
 	r.reallocate(b.open)

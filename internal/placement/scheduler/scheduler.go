@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -16,6 +17,7 @@ type Scheduler struct {
 
 	call      *Call          // the strategy call in progress, or nil
 	deferred  []deferredCall // see askForOwners
+	groupTurn int            // see allocationCall
 	strategy  uint64         // the number of the active strategy at the last Drive
 	followers []*Scheduler   // of the types whose colocation.leading is this one
 
@@ -28,7 +30,6 @@ type Scheduler struct {
 	starts     *startLimiter
 	refusals   *refusalLog
 	waits      *waitList
-	rules      *Rules
 	quarantine *quarantine
 
 	// sources has each of the sources below once, under the first cause that it finds.
@@ -58,12 +59,9 @@ func New(group *Group, view *View) *Scheduler {
 
 func (s *Scheduler) initServices() {
 	v := s.view
-	s.rules = &Rules{view: v}
-	v.rules = s.rules
-	if v.AnyOwned() {
-		s.rules.usage.awaitUntil = v.Now().Add(firstFigures)
-	}
 	s.hosts = &hosts{view: v}
+	v.constraints = constraint.NewSet(v.Type, leaderFacts{v, s.hosts})
+	v.constraints.IgnoresLimits = v.config.OffRules.HardLimit
 	s.moves = &moveTracker{
 		view: v, group: s.group,
 		moving: map[uint32]uint32{}, leaving: map[uint32]int{}, copying: map[uint32]copyingMove{},
@@ -104,7 +102,7 @@ func (s *Scheduler) initSources() {
 		dirty: true,
 	}
 	s.colocator = colocator{
-		env: e, failures: s.failures, budget: s.budget, standbys: &s.standbyRepairer, newCall: s.newCall,
+		env: e, failures: s.failures, budget: s.budget, standbys: &s.standbyRepairer, wholeCall: s.WholeCall,
 		joining: map[uint32]struct{}{},
 	}
 	s.reallocator = reallocator{env: e}

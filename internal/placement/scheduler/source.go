@@ -27,12 +27,12 @@ var sourceByReason = map[string]Cause{
 // SourceOf returns the name of the source that has moved a shard, given the cause and the reason that the log keeps
 // for the shard. It returns "" if they describe no move, as when the last one was aborted.
 func SourceOf(cause protocol.Cause, reason string) string {
-	if c, is := sourceByReason[reason]; is && slices.Contains(policies[c].logged, cause) {
+	if c, is := sourceByReason[reason]; is && slices.Contains(sourceRules[c].logged, cause) {
 		return c.String()
 	}
 	withReason := slices.Sorted(maps.Values(sourceByReason))
 	for c := range numCauses {
-		if !slices.Contains(withReason, c) && slices.Contains(policies[c].logged, cause) {
+		if !slices.Contains(withReason, c) && slices.Contains(sourceRules[c].logged, cause) {
 			return c.String()
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 // decision returns that of an entry which the strategy had no part in.
 func (v *View) decision(c Cause, reason string) protocol.Decision {
-	d := protocol.Decision{Cause: policies[c].logged[0], Reason: metadata.Clip(reason)}
+	d := protocol.Decision{Cause: sourceRules[c].logged[0], Reason: metadata.Clip(reason)}
 	if d.Cause != protocol.CauseOperator { // which does not become stale when the strategy changes
 		d.Seq, _ = v.Strategy()
 	}
@@ -30,7 +30,7 @@ func (s *Scheduler) start(d protocol.Decision, intents []Intent) {
 
 // propose appends the entry that begins moves of owners.
 func (s *Scheduler) propose(d protocol.Decision, intents []Intent) {
-	intents = s.withinLimits(intents)
+	intents = s.withinConstraints(intents)
 	if len(intents) == 0 {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/health"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
@@ -17,10 +18,11 @@ type View struct {
 	Leader               // what only the leader knows
 	Fleet          Fleet // and knows of its workers; nil unless it is a worker type
 
-	config *Config // set by New
-	rules  *Rules  // likewise
+	config      *Config         // set by New
+	constraints *constraint.Set // likewise
 
-	offer offer // set by Scheduler.Finish
+	offer       offer // set by Scheduler.Finish
+	awaitsTerms bool  // an owner has been refused for lack of the policy's terms
 }
 
 // Session is the leader's contact with a member.

@@ -70,7 +70,7 @@ func (v *View) hasIdleMoves() bool { return !v.config.OffRules.IdleMoves }
 
 // waitsForIdle reports whether the moves of a cause wait for their shards to be idle.
 func (v *View) waitsForIdle(c Cause) bool {
-	return policies[c].guards&inUse != 0 && v.kind().waitsForIdle && v.hasIdleMoves()
+	return sourceRules[c].guards&inUse != 0 && v.kind().waitsForIdle && v.hasIdleMoves()
 }
 
 // begin takes admitted moves. Those of a paced plan fill its window until their owners have answered.
@@ -131,7 +131,7 @@ func (l *waitList) run() {
 			first, b = w, l.newBatch(w.Cause)
 		}
 		if ready && first != nil && w.Cause == first.Cause && w.decision == first.decision &&
-			!l.exceeds(policies[w.Cause].limit, &b, &w.Intent) {
+			!l.exceeds(sourceRules[w.Cause].limit, &b, &w.Intent) {
 			b.add(w.Intent, l.view.Owners()[i])
 			l.end(i)
 			continue

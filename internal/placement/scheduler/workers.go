@@ -46,39 +46,6 @@ type Fleet interface {
 	JoinedInQuarantine(sharding.Member) bool
 }
 
-func (v *View) hasCapacity(who sharding.Member) bool {
-	return v.Fleet == nil || v.Capacity(v.Cluster().SlotOf(who)) > 0
-}
-
-// trimOwners removes the owners that a strategy may not choose. It knows neither worker.max_shards nor quarantines.
-func (v *View) trimOwners(shards []uint32, owners []sharding.Member) {
-	if v.Fleet == nil {
-		return
-	}
-	given := map[sharding.Member]int{}
-	for k, who := range owners {
-		given[who]++
-		if given[who] > v.Capacity(v.Cluster().SlotOf(who)) || v.Fleet.Quarantined(shards[k]) {
-			owners[k] = sharding.Member{}
-		}
-	}
-}
-
-// hideUnfitWorkers removes the candidates to which the moves of a call would be refused. A rebalance keeps those that
-// have shards, because a strategy may empty a node that is no candidate.
-func (v *View) hideUnfitWorkers(c *Call) {
-	if v.Fleet == nil {
-		return
-	}
-	c.Input.Candidates = unlessAll(c.Input.Candidates, func(n int) bool {
-		who := c.members[n]
-		if c.Op == pluginapi.OpAllocate {
-			return !v.hasCapacity(who)
-		}
-		return !v.Fleet.Proven(who) && v.Cluster().ShardCount(v.Cluster().SlotOf(who)) == 0
-	})
-}
-
 // The reasons for which the move of one shard to a worker is refused, although that of another may be admitted.
 const (
 	failedThere = "the shard has lately failed on that worker"
@@ -100,33 +67,5 @@ func (l *refusalLog) showRefused(in *pluginapi.Snapshot) {
 	if len(in.Pinned) > pins {
 		slices.SortStableFunc(in.Pinned, func(a, b pluginapi.Pin) int { return cmp.Compare(a.Shard, b.Shard) })
 		in.Pinned = slices.CompactFunc(in.Pinned, func(a, b pluginapi.Pin) bool { return a.Shard == b.Shard })
-	}
-}
-
-// avoidFailedWorkers keeps the shards of an allocation from where they are likely to be lost again.
-func (v *View) avoidFailedWorkers(c *Call, pending map[uint32]pendingAllocation) {
-	fleet := v.Fleet
-	if fleet == nil {
-		return
-	}
-	failed, lately := map[sharding.NodeID]bool{}, map[sharding.NodeID]bool{}
-	for _, i := range c.Shards {
-		if pending[i].declined {
-			continue
-		}
-		failed[fleet.FailedOn(i)] = true
-		for _, name := range fleet.FailedLatelyOn(v.Now(), i) {
-			lately[name] = true
-		}
-	}
-	in, first := c.Input, c.Shards[0]
-	apart := c.cause == Allocation && v.isSuspect(first) && !pending[first].declined
-	if fleet.NewWorkersFail() && !apart {
-		in.Candidates = unlessAll(in.Candidates, func(n int) bool { return !fleet.Established(c.members[n]) })
-	}
-	in.Candidates = unlessAll(in.Candidates, func(n int) bool { return failed[c.members[n].Node] })
-	in.Candidates = unlessAll(in.Candidates, func(n int) bool { return lately[c.members[n].Node] })
-	if apart && len(in.Candidates) > 0 {
-		v.keepApart(c)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol/finding"
@@ -322,11 +323,11 @@ func (j *Judge) Expired() {
 
 // judgePlacement returns what is wrong with the placement of the last call.
 func (j *Judge) judgePlacement(g *group) (found []finding.Finding) {
-	permitted := j.permissions()
-	if detail := j.unallocated(g.goal, permitted); detail != "" {
+	terms := j.bindingTerms()
+	if detail := j.unallocated(g.goal, terms); detail != "" {
 		return []finding.Finding{{Name: finding.Unallocated, Detail: detail}}
 	}
-	if detail := permitted.neglected(); detail != "" && !j.proposes && !isTemporary(j.input) {
+	if detail := j.neglected(terms); detail != "" && !j.proposes && !isTemporary(j.input) {
 		return []finding.Finding{{Name: finding.GoalMissed, Detail: detail}}
 	}
 	switch {
@@ -351,9 +352,9 @@ func isTemporary(in *pluginapi.Snapshot) bool {
 	})
 }
 
-// unallocated describes shards that lack an owner for no good reason. permitted is nil except for a policy with
+// unallocated describes shards that lack an owner for no good reason. terms is nil except for a policy with
 // Require. Its shards may wait for a permitted node, but it may not replace a strategy if running ones then have none.
-func (j *Judge) unallocated(goal *pluginapi.Goal, permitted *permissions) string {
+func (j *Judge) unallocated(goal *pluginapi.Goal, terms *constraint.Input) string {
 	in, excused := j.input, []uint32(nil)
 	if goal != nil && (!j.Replaces || j.Sampled) { // a new strategy must find owners in the cluster as it is
 		excused = slices.Sorted(slices.Values(goal.Unplaceable))
@@ -361,8 +362,8 @@ func (j *Judge) unallocated(goal *pluginapi.Goal, permitted *permissions) string
 	shards := slices.DeleteFunc(slices.Sorted(maps.Keys(j.declined)), func(shard uint32) bool {
 		owner := in.OwnerOf(shard)
 		_, isExcused := slices.BinarySearch(excused, shard)
-		if permitted != nil {
-			isExcused = !permitted.hasRoom(shard)
+		if terms != nil {
+			isExcused = !terms.HasRoom(shard)
 		}
 		return isExcused || owner != pluginapi.NoTarget && in.Nodes[owner].State != pluginapi.StateDraining &&
 			in.Nodes[owner].State != pluginapi.StateLeaving
@@ -371,8 +372,8 @@ func (j *Judge) unallocated(goal *pluginapi.Goal, permitted *permissions) string
 		switch {
 		case goal == nil || !j.Replaces || j.Sampled || len(in.Candidates) == 0:
 			return ""
-		case permitted != nil:
-			_, stranded := permitted.misplaced()
+		case terms != nil:
+			_, stranded := j.misplaced(terms)
 			return Unplaceable(len(stranded))
 		}
 		return Unplaceable(len(goal.Unplaceable))

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
-	"github.com/droverhq/drover/internal/protocol/decision"
 	"github.com/droverhq/drover/internal/protocol/finding"
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -92,14 +92,14 @@ func (j *Judge) followOwners() {
 	if arrived == nil {
 		return
 	}
-	terms := j.askTerms()
+	terms := j.bindingTerms()
 	for k := 0; terms != nil && k < len(arrived); k++ {
-		shard, n := arrived[k], int(after[arrived[k]])
-		rule := terms.Forbidding(shard, n)
-		if rule == "" {
+		shard := arrived[k]
+		verdict := terms.Check(shard, int(after[shard]))
+		if !verdict.Forbids() {
 			continue
 		}
-		detail := fmt.Sprintf("shard %d goes to node %s, which %s forbids", shard, in.Nodes[n].Name, rule)
+		detail := fmt.Sprintf("shard %d goes to node %s, which %s forbids", shard, verdict.Node, verdict.Rule)
 		if was.Standby != nil {
 			detail += ": standbys ignore Require, so a cluster refuses this policy for a type that has them"
 		}
@@ -119,28 +119,14 @@ func destinations(in *pluginapi.Snapshot) []uint32 {
 	return nodes
 }
 
-// permissions says which shards some candidate may take. Shards that the same rules select have the same answer.
-type permissions struct {
-	in     *pluginapi.Snapshot
-	terms  *pluginapi.Terms
-	limits *decision.Limits
-	known  map[uint64]bool // by a bit for each requirement that selects the shard
-}
-
-// permissions returns nil unless the strategy is a policy with Require or a hard limit.
-func (j *Judge) permissions() *permissions {
+// bindingTerms returns the terms as they apply to the last input. It is nil unless the strategy is a policy with Require
+// or a hard limit.
+func (j *Judge) bindingTerms() *constraint.Input {
 	terms := j.askTerms()
 	if terms == nil || !j.requires {
 		return nil
 	}
-	return &permissions{j.input, terms, decision.HardLimits(terms.List, j.input), map[uint64]bool{}}
-}
-
-// hasRoom reports whether a permitted candidate can take a shard within the hard limits.
-func (p *permissions) hasRoom(shard uint32) bool {
-	return p.hasCandidate(shard) && slices.ContainsFunc(p.in.Candidates, func(n int) bool {
-		return p.limits.Exceeded(shard, n) == "" && p.terms.Forbidding(shard, n) == ""
-	})
+	return constraint.TermsOf(terms.List).Of(j.input)
 }
 
 // checkLimits finds a decision that takes a node over a hard limit. The leader refuses it, so no placement shows it.
@@ -148,59 +134,39 @@ func (j *Judge) checkLimits(ask *coordinator.AskStrategy, reply *coordinator.Str
 	if reply.Terms == nil || reply.Terms.Limits == nil {
 		return
 	}
-	moves := slices.Clone(reply.Plan.Moves)
-	for k, shard := range ask.Shards {
-		moves = append(moves, pluginapi.Move{Shard: shard, Target: reply.Homes.Nodes[k]})
+	v := reply.Terms.CheckDecision(ask.Input, constraint.MovesOf(reply.Plan, ask.Shards, reply.Homes))
+	if v != nil && v.Kind == constraint.HardLimit { // a broken Require is a failed call
+		j.report(finding.GoalMissed, fmt.Sprintf("shard %d would take node %s over the hard %s", v.Shard, v.Node, v.Rule))
 	}
-	shard, node, limit := decision.HardLimits(reply.Terms.Limits, ask.Input).FirstExceeded(moves)
-	if limit != "" {
-		j.report(finding.GoalMissed, fmt.Sprintf("shard %d would take node %s over the hard %s", shard,
-			ask.Input.Nodes[node].Name, limit))
-	}
-}
-
-func (p *permissions) hasCandidate(shard uint32) bool {
-	var rules uint64
-	for i := range p.terms.List {
-		if t := &p.terms.List[i]; t.Kind == pluginapi.TermRequire && t.Selects(shard) {
-			rules |= 1 << i
-		}
-	}
-	has, known := p.known[rules]
-	if !known {
-		has = slices.ContainsFunc(p.in.Candidates, func(n int) bool { return p.terms.Forbidding(shard, n) == "" })
-		p.known[rules] = has
-	}
-	return has
 }
 
 // misplaced returns the movable shards on forbidden nodes: those that could leave, and those that have nowhere to go.
-func (p *permissions) misplaced() (free, stranded []uint32) {
-	placement := p.in.Placement()
-	for i, owner := range p.in.Owners {
-		switch shard := uint32(i); {
-		case owner == pluginapi.NoOwner || !placement.Movable(shard) || p.terms.Forbidding(shard, int(owner)) == "":
-		case p.hasRoom(shard):
+func (j *Judge) misplaced(terms *constraint.Input) (free, stranded []uint32) {
+	placement := j.input.Placement()
+	for shard := range uint32(len(j.input.Owners)) {
+		switch {
+		case !terms.IsMisplaced(shard) || !placement.Movable(shard):
+		case terms.HasRoom(shard):
 			free = append(free, shard)
-		case !p.hasCandidate(shard):
+		case !terms.HasCandidate(shard):
 			stranded = append(stranded, shard)
 		}
 	}
 	return free, stranded
 }
 
-// neglected describes a shard that stays on a forbidden node although it could leave, or returns "". p may be nil.
-func (p *permissions) neglected() string {
-	if p == nil {
+// neglected describes a shard that stays on a forbidden node although it could leave, or returns "". terms may be nil.
+func (j *Judge) neglected(terms *constraint.Input) string {
+	if terms == nil {
 		return ""
 	}
-	free, _ := p.misplaced()
+	free, _ := j.misplaced(terms)
 	if len(free) == 0 {
 		return ""
 	}
-	owner := p.in.OwnerOf(free[0])
+	verdict := terms.Check(free[0], j.input.OwnerOf(free[0]))
 	return fmt.Sprintf("shard %d stays on node %s, which %s forbids, although a candidate is permitted", free[0],
-		p.in.Nodes[owner].Name, p.terms.Forbidding(free[0], owner))
+		verdict.Node, verdict.Rule)
 }
 
 // allocatedBlindly reports whether a policy has placed shards by their number, because a limit had no figures yet.

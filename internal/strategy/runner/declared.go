@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -17,8 +18,8 @@ import (
 // Declared is what a policy asks of its type, as the checks before a change of strategy need it. It is empty for any
 // other strategy.
 type Declared struct {
-	Require []pluginapi.Term // at most pluginapi.MaxTerms
-	Metrics []string         // that its limits and balances name
+	constraint.Terms
+	Metrics []string // that its limits and balances name
 	// ByNumber is the label of the first term that selects or groups shards by their numbers, or "".
 	ByNumber string
 }
@@ -64,20 +65,17 @@ func DeclaredBy(ctx context.Context, strategy *host.Strategy, in *pluginapi.Snap
 		}
 		return d, cmp.Or(err, ctx.Err())
 	}
+	d.Terms = *constraint.TermsOf(terms.List)
 	before := map[pluginapi.TermKind]int{}
 	for _, term := range terms.List {
 		if term.Shards != nil || term.Groups != nil {
 			d.ByNumber = cmp.Or(d.ByNumber, term.Kind.Label(term.Name, before[term.Kind]))
 		}
 		before[term.Kind]++
-		switch term.Kind {
-		case pluginapi.TermRequire:
-			d.Require = append(d.Require, term)
-		case pluginapi.TermLimit, pluginapi.TermBalance:
-			if term.Of != "" && !strings.HasPrefix(term.Of, "#") && !slices.Contains(d.Metrics, term.Of) {
-				d.Metrics = append(d.Metrics, term.Of)
-			}
-		default:
+		hasLoad := term.Kind == pluginapi.TermLimit || term.Kind == pluginapi.TermBalance
+		isMetric := hasLoad && term.Of != "" && !strings.HasPrefix(term.Of, "#")
+		if isMetric && !slices.Contains(d.Metrics, term.Of) {
+			d.Metrics = append(d.Metrics, term.Of)
 		}
 	}
 	return d, nil
@@ -150,51 +148,4 @@ func goalSelects(ctx context.Context, strategy *host.Strategy, in *pluginapi.Sna
 		return err == nil && goal != nil && len(goal.Loads) > 0
 	}
 	return statesLoads(1) && !statesLoads(goalShards+1)
-}
-
-// Freed returns the shards that next releases from the rules of d: it permits a node that d forbids, or has no rule
-// for the shard at all, and so would permit any node that joins. Both were evaluated for in. node is one such node of
-// the first shard that has one, or "".
-func (d Declared) Freed(next Declared, in *pluginapi.Snapshot) (shards []uint32, node string) {
-	opened := map[[2]uint64]int{} // by the rules of a shard: the index of such a node, or -1
-	for shard := range uint32(len(in.Owners)) {
-		rules := [2]uint64{d.rulesOf(shard), next.rulesOf(shard)}
-		if rules[0] == 0 {
-			continue
-		}
-		n, known := opened[rules]
-		if !known {
-			n = len(in.Nodes) - 1
-			for n >= 0 && (d.permits(rules[0], n) || !next.permits(rules[1], n)) {
-				n--
-			}
-			opened[rules] = n
-		}
-		if n >= 0 && node == "" {
-			node = in.Nodes[n].Name
-		}
-		if n >= 0 || rules[1] == 0 {
-			shards = append(shards, shard)
-		}
-	}
-	return shards, node
-}
-
-// rulesOf returns a bit for each rule that applies to a shard.
-func (d Declared) rulesOf(shard uint32) (rules uint64) {
-	for i := range d.Require {
-		if d.Require[i].Selects(shard) {
-			rules |= 1 << i
-		}
-	}
-	return rules
-}
-
-func (d Declared) permits(rules uint64, node int) bool {
-	for i := range d.Require {
-		if rules>>i&1 != 0 && d.Require[i].Nodes[node] == 0 {
-			return false
-		}
-	}
-	return true
 }

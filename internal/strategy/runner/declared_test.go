@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/policy"
 )
@@ -48,11 +49,10 @@ func TestRulesOfAGoalAreThoseOfTheTerms(t *testing.T) {
 		eu := policy.Strategy[evenInEU]{}
 		terms, goal := declared(eu), declared(goalOnly{eu, eu})
 		for _, pair := range [][2]Declared{{terms, goal}, {goal, terms}} {
-			shards, _ := pair[0].Freed(pair[1], in)
-			assert.Empty(t, shards, c)
-			shards, node := pair[0].Freed(Declared{}, in)
-			assert.Equal(t, []uint32{0, 2, 4}, shards, c)
-			assert.Equal(t, c.inEU < c.nodes, node != "", c)
+			assert.Empty(t, pair[0].Freed(&pair[1].Terms, in).Shards, c)
+			freed := pair[0].Freed(&constraint.Terms{}, in)
+			assert.Equal(t, []uint32{0, 2, 4}, freed.Shards, c)
+			assert.Equal(t, c.inEU < c.nodes, freed.Node != "", c)
 		}
 	}
 }

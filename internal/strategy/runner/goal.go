@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/simulator/judge"
 	"github.com/droverhq/drover/pluginapi"
@@ -96,7 +97,7 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 	report := subject.Assess(a.Input)
 	if report != nil && report.Unplaceable > 0 {
 		if terms := s.termsOf(l, strategy, a.Input); terms != nil {
-			report.Unplaceable = min(report.Unplaceable, unplaceable(Declared{Require: terms.Require}, a.Input))
+			report.Unplaceable = min(report.Unplaceable, unplaceable(terms, a.Input))
 		}
 	}
 	return report
@@ -104,21 +105,18 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 
 // unplaceable counts the shards whose rules permit neither a candidate nor an owner that is up. A goal considers only
 // the candidates, from which prefer or health may have removed a node that the leader uses all the same.
-func unplaceable(d Declared, in *pluginapi.Snapshot) (shards int) {
-	offered := map[uint64]bool{} // by the rules of a shard
-	for shard, owner := range in.Owners {
-		rules := d.rulesOf(uint32(shard))
-		if _, known := offered[rules]; !known {
-			offered[rules] = slices.ContainsFunc(in.Candidates, func(n int) bool { return d.permits(rules, n) })
-		}
-		placed := owner != pluginapi.NoOwner && in.Nodes[owner].State == pluginapi.StateUp &&
-			d.permits(rules, int(owner))
-		if !offered[rules] && !placed {
+func unplaceable(terms *constraint.Terms, in *pluginapi.Snapshot) (shards int) {
+	rules := terms.Of(in)
+	for i, owner := range in.Owners {
+		shard := uint32(i)
+		isUp := owner != pluginapi.NoOwner && in.Nodes[owner].State == pluginapi.StateUp
+		isPlaced := isUp && !rules.IsMisplaced(shard)
+		if !isPlaced && !rules.HasCandidate(shard) {
 			shards++
 		}
 	}
 	for _, shard := range in.Waiting {
-		if in.Owners[shard] == pluginapi.NoOwner && !offered[d.rulesOf(shard)] {
+		if in.Owners[shard] == pluginapi.NoOwner && !rules.HasCandidate(shard) {
 			shards--
 		}
 	}

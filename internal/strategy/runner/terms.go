@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
-	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -30,7 +30,7 @@ func (s *Strategist) AskTerms(a coordinator.AskTerms) {
 	if s.closed {
 		return
 	}
-	read := func(spec protocol.StrategySpec) *scheduler.Terms {
+	read := func(spec protocol.StrategySpec) *constraint.Terms {
 		if s.allowed(a.Type, spec.Digest) != nil {
 			return nil
 		}
@@ -53,7 +53,7 @@ func (t *Trial) ReadTerms(a coordinator.AskTerms) (coordinator.TermsAnswered, er
 	if err != nil {
 		return coordinator.TermsAnswered{}, err
 	}
-	return answerTerms(&a, func(spec protocol.StrategySpec) *scheduler.Terms {
+	return answerTerms(&a, func(spec protocol.StrategySpec) *constraint.Terms {
 		l, err := t.loaded(&coordinator.AskStrategy{Type: a.Type, Spec: spec})
 		if err != nil {
 			return nil
@@ -62,10 +62,10 @@ func (t *Trial) ReadTerms(a coordinator.AskTerms) (coordinator.TermsAnswered, er
 	}), nil
 }
 
-func answerTerms(a *coordinator.AskTerms, read func(protocol.StrategySpec) *scheduler.Terms) coordinator.TermsAnswered {
-	of := func(spec protocol.StrategySpec) *scheduler.Terms {
+func answerTerms(a *coordinator.AskTerms, read func(protocol.StrategySpec) *constraint.Terms) coordinator.TermsAnswered {
+	of := func(spec protocol.StrategySpec) *constraint.Terms {
 		if _, _, is := builtin(spec.Digest); is || spec.Digest == [32]byte{} {
-			return &scheduler.Terms{Status: protocol.RequireAbsent}
+			return &constraint.Terms{Status: protocol.RequireAbsent}
 		}
 		return read(spec)
 	}
@@ -77,7 +77,7 @@ func answerTerms(a *coordinator.AskTerms, read func(protocol.StrategySpec) *sche
 }
 
 // readTerms returns nil if the terms cannot be had.
-func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinator.AskTerms) *scheduler.Terms {
+func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinator.AskTerms) *constraint.Terms {
 	in := a.Input
 	if l.exports.Load() == exportsUnknown { // without nodes, this works even if the real input is too much for it
 		s.evaluate(l, strategy, &pluginapi.Snapshot{Type: in.Type, Owners: []uint32{pluginapi.NoOwner}})
@@ -89,7 +89,7 @@ func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinat
 	}
 	switch l.exports.Load() {
 	case exportsNoRequire:
-		return &scheduler.Terms{Status: protocol.RequireAbsent}
+		return &constraint.Terms{Status: protocol.RequireAbsent}
 	case exportsNoTerms:
 		return s.probeGoal(l, strategy, a)
 	}
@@ -97,7 +97,7 @@ func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinat
 }
 
 // evaluate calls a module for its terms, and notes what it exports. It returns nil unless some of them bind.
-func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *constraint.Terms {
 	if _, traps := l.traps.Load(in.Type); traps {
 		return s.evaluateInParts(l, strategy, in)
 	}
@@ -112,7 +112,7 @@ func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi
 		l.exports.Store(exportsNoTerms)
 		return nil
 	}
-	binding := scheduler.TermsOf(terms.List)
+	binding := constraint.TermsOf(terms.List)
 	if !binding.Bind() {
 		l.exports.Store(exportsNoRequire)
 		return nil
@@ -122,7 +122,7 @@ func (s *Strategist) evaluate(l *loading, strategy *host.Strategy, in *pluginapi
 }
 
 // termsOf returns the terms that go with a decision, or nil.
-func (s *Strategist) termsOf(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+func (s *Strategist) termsOf(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *constraint.Terms {
 	if e := l.exports.Load(); e == exportsNoTerms || e == exportsNoRequire {
 		return nil
 	}
@@ -169,7 +169,7 @@ func trialLabels(in *pluginapi.Snapshot, node *pluginapi.Node, each bool) string
 
 // probeGoal finds the Require of a module without terms. Its goal shows one only once it is broken, so it is shown
 // replicas of all shards on each of trialNodes in turn. Those that have shown none are not tried again.
-func (s *Strategist) probeGoal(l *loading, strategy *host.Strategy, a *coordinator.AskTerms) *scheduler.Terms {
+func (s *Strategist) probeGoal(l *loading, strategy *host.Strategy, a *coordinator.AskTerms) *constraint.Terms {
 	in, shards := a.Input, min(len(a.Input.Owners), goalShards)
 	stored, _ := l.probed.Load(in.Type)
 	known, _ := stored.(map[string]int)
@@ -184,7 +184,7 @@ func (s *Strategist) probeGoal(l *loading, strategy *host.Strategy, a *coordinat
 	calls := 0
 	for group := range slices.Chunk(nodes, 1+protocol.MaxStandbys) {
 		if a.Urgent && calls == urgentProbes {
-			return &scheduler.Terms{Status: protocol.RequireUnknown, Partial: true}
+			return &constraint.Terms{Status: protocol.RequireUnknown, Partial: true}
 		}
 		trial := pluginapi.Snapshot{Type: in.Type, Nodes: slices.Clone(group)}
 		slices.SortFunc(trial.Nodes, func(a, b pluginapi.Node) int { return strings.Compare(a.Name, b.Name) })
@@ -195,17 +195,17 @@ func (s *Strategist) probeGoal(l *loading, strategy *host.Strategy, a *coordinat
 		goal, err := strategy.Goal(s.ctx, &trial)
 		switch {
 		case err != nil && !isFault(err):
-			return &scheduler.Terms{Status: protocol.RequireUnknown, Partial: calls > 0}
+			return &constraint.Terms{Status: protocol.RequireUnknown, Partial: calls > 0}
 		case err != nil: // another call would end the same way
 		case goal == nil:
-			return &scheduler.Terms{Status: protocol.RequireAbsent}
+			return &constraint.Terms{Status: protocol.RequireAbsent}
 		case breaksRequire(goal):
-			return &scheduler.Terms{Status: protocol.RequirePresent}
+			return &constraint.Terms{Status: protocol.RequirePresent}
 		}
 		calls++
 		for n := range group {
 			probed[trialLabels(in, &group[n], a.Replicated)] = shards
 		}
 	}
-	return &scheduler.Terms{Status: protocol.RequireNotFound}
+	return &constraint.Terms{Status: protocol.RequireNotFound}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
-	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/pluginapi/policy"
@@ -121,7 +121,7 @@ func TestATrapExcludesOnlyItsNode(t *testing.T) {
 		in.Nodes = append(in.Nodes, pluginapi.Node{Name: fmt.Sprintf("%03d", n), Zone: "eu", Weight: 100})
 		in.Candidates = append(in.Candidates, n)
 	}
-	read := func() *scheduler.Terms {
+	read := func() *constraint.Terms {
 		calls = 0
 		return s.readTerms(l, strategy, &coordinator.AskTerms{Input: in})
 	}
@@ -129,10 +129,10 @@ func TestATrapExcludesOnlyItsNode(t *testing.T) {
 	in.Nodes[1].Zone, in.Nodes[2].Zone = "odd", "us"
 	terms := read()
 	require.NotNil(t, terms)
-	assert.Empty(t, terms.Broken(5, 1), "a Limit is not evaluated")
+	assert.False(t, terms.Of(in).Check(5, 1).Forbids(), "a Limit is not evaluated")
 	declared, err := DeclaredBy(t.Context(), strategy, in)
 	require.NoError(t, err)
-	assert.Equal(t, Declared{Require: terms.Require, Metrics: []string{"mem"}, ByNumber: "Require 1"}, declared)
+	assert.Equal(t, Declared{Terms: *terms, Metrics: []string{"mem"}, ByNumber: "Require 1"}, declared)
 	failure := s.failureFor(l, strategy, in, strategy.Rebalance(t.Context(), in).Err)
 	assert.Regexp(t, "^for node 001: .*boom", failure.Detail)
 
@@ -141,8 +141,8 @@ func TestATrapExcludesOnlyItsNode(t *testing.T) {
 	require.NotNil(t, terms)
 	assert.Less(t, calls, 25)
 	for n := range in.Nodes {
-		assert.Equal(t, n == 2 || n == 300, terms.Broken(5, n) != "", n)
-		assert.Empty(t, terms.Broken(4, n))
+		assert.Equal(t, n == 2 || n == 300, terms.Of(in).Check(5, n).Forbids(), n)
+		assert.False(t, terms.Of(in).Check(4, n).Forbids())
 	}
 	assert.Contains(t, terms.Failed[300], "boom")
 	assert.Equal(t, terms, read())
@@ -157,11 +157,11 @@ func TestATrapExcludesOnlyItsNode(t *testing.T) {
 	}
 	assert.Len(t, read().Failed, 400)
 	in.Nodes[300].Zone = "eu"
-	assert.Empty(t, read().Broken(5, 300), "its labels have changed")
+	assert.False(t, read().Of(in).Check(5, 300).Forbids(), "its labels have changed")
 }
 
 func TestAShardOnAHiddenPermittedNodeIsPlaceable(t *testing.T) {
-	d := Declared{Require: []pluginapi.Term{{Nodes: []uint64{0, 1, 1}, Shards: []byte{0b1111}}}}
+	d := &constraint.Terms{Require: []pluginapi.Term{{Nodes: []uint64{0, 1, 1}, Shards: []byte{0b1111}}}}
 	up := pluginapi.Node{State: pluginapi.StateUp}
 	in := &pluginapi.Snapshot{
 		Nodes:      []pluginapi.Node{up, up, {State: pluginapi.StateLeaving}},
@@ -201,16 +201,16 @@ func TestAProbeTriesEachNodeOnce(t *testing.T) {
 			Name: name, Zone: zone, Weight: 100, Tags: []pluginapi.Tag{{Key: "id", Value: name}},
 		})
 	}
-	read := func(urgent bool) scheduler.Terms {
+	read := func(urgent bool) constraint.Terms {
 		calls = nil
 		return *s.readTerms(l, strategy, &coordinator.AskTerms{Input: in, Urgent: urgent})
 	}
 	for range 299 {
 		join("eu")
 	}
-	assert.Equal(t, scheduler.Terms{Partial: true}, read(true))
+	assert.Equal(t, constraint.Terms{Partial: true}, read(true))
 	assert.Len(t, calls, 8)
-	assert.Equal(t, scheduler.Terms{Status: protocol.RequireNotFound}, read(false))
+	assert.Equal(t, constraint.Terms{Status: protocol.RequireNotFound}, read(false))
 	assert.Len(t, calls, 92)
 	join("us")
 	assert.Equal(t, protocol.RequireNotFound, read(false).Status, "the rule is for shard 5")

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/host"
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
-	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/pluginapi"
 )
 
@@ -49,13 +49,13 @@ func bindingIn(terms *pluginapi.Terms) []pluginapi.Term {
 	if terms == nil {
 		return nil
 	}
-	t := scheduler.TermsOf(terms.List)
+	t := constraint.TermsOf(terms.List)
 	return slices.Concat(t.Require, t.Limits)
 }
 
 // evaluateInParts evaluates terms that fail for some nodes. It returns nil if they fail for another reason, or if
 // there are more such nodes to be found.
-func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *scheduler.Terms {
+func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pluginapi.Snapshot) *constraint.Terms {
 	stored, _ := l.traps.Load(in.Type)
 	known, _ := stored.(map[string]string)
 	failed, found := map[int]string{}, map[string]string{}
@@ -121,7 +121,7 @@ func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pl
 	if !complete {
 		return nil
 	}
-	out := scheduler.TermsOf(list)
+	out := constraint.TermsOf(list)
 	out.Failed = failed
 	return out
 }

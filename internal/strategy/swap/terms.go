@@ -343,7 +343,7 @@ func (c *ruleCheck) compareAbsent(active, next protocol.StrategySpec, in *plugin
 		one := runner.OneNode(in.Type, len(in.Owners), node)
 		before, errBefore := read(active, one)
 		after, errAfter := read(next, one)
-		_, opened := before.Freed(after, one)
+		opened := before.Freed(&after.Terms, one).Node
 		if errBefore != nil || errAfter != nil || opened == "" {
 			continue // a goal of v0.9.0 shows no rule that this node meets, so a missing one proves nothing here
 		}
@@ -359,7 +359,8 @@ func (c *ruleCheck) compareAbsent(active, next protocol.StrategySpec, in *plugin
 func (c *ruleCheck) compare(
 	active, next protocol.StrategySpec, before, after runner.Declared, in *pluginapi.Snapshot,
 ) error {
-	shards, node := before.Freed(after, in)
+	freed := before.Freed(&after.Terms, in)
+	shards, node := freed.Shards, freed.Node
 	if len(shards) == 0 {
 		return nil
 	}

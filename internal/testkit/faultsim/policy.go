@@ -3,9 +3,9 @@ package faultsim
 import (
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/metadata"
-	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -72,19 +72,19 @@ func (w *world) planPolicies() {
 }
 
 // termsOf evaluates the terms of a module that is ready. Now and then that fails.
-func (w *world) termsOf(spec *protocol.StrategySpec, in *pluginapi.Snapshot) *scheduler.Terms {
+func (w *world) termsOf(spec *protocol.StrategySpec, in *pluginapi.Snapshot) *constraint.Terms {
 	stater, isPolicy := policies[spec.Digest].(pluginapi.TermStater)
 	if w.now < int64(faultsTill) && w.rng.IntN(8) == 0 {
 		return nil
 	}
 	if !isPolicy {
-		return &scheduler.Terms{Status: protocol.RequireAbsent}
+		return &constraint.Terms{Status: protocol.RequireAbsent}
 	}
 	all, err := stater.Terms(in)
 	if err != nil {
 		panic(err) // the policies have no configuration
 	}
-	return scheduler.TermsOf(all.List)
+	return constraint.TermsOf(all.List)
 }
 
 func (w *world) askTerms(p *process, ask coordinator.AskTerms) {

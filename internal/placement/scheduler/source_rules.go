@@ -39,7 +39,7 @@ const (
 )
 
 // String returns the name that an operator sees.
-func (c Cause) String() string { return policies[c].name }
+func (c Cause) String() string { return sourceRules[c].name }
 
 // guards is a set of conditions under which a move has to wait. admit.go has the code of each.
 type guards uint32
@@ -99,8 +99,8 @@ const (
 	byCost             // as joiners for a standby, as few for another copy, and otherwise as movesPerPass
 )
 
-// policy is a row of the table.
-type policy struct {
+// sourceRule is a row of the table.
+type sourceRule struct {
 	// name is what an operator sees as the source of a move. Rows may share one.
 	name string
 	// logged has the causes that the log keeps for a shard that this source has moved. View.decision writes the
@@ -110,10 +110,10 @@ type policy struct {
 	guards guards
 }
 
-// policies is the table of all sources. It decides whether a shard moves now, and SourceOf reads it backwards.
-var policies = newPolicies()
+// sourceRules is the table of all sources. It decides whether a shard moves now, and SourceOf reads it backwards.
+var sourceRules = newSourceRules()
 
-func newPolicies() [numCauses]policy {
+func newSourceRules() [numCauses]sourceRule {
 	type causes = []protocol.Cause
 	var (
 		health, drain     = causes{protocol.CauseHealth}, causes{protocol.CauseDrain}
@@ -144,7 +144,7 @@ func newPolicies() [numCauses]policy {
 		// spreading are those of a move that evens out the standbys.
 		spreading = optional | awaitedNode | nonCandidate | belowCount
 	)
-	return [...]policy{
+	return [...]sourceRule{
 		StandbyBalance: {"standby balance", nil, unlimited, spreading},
 
 		// These two restore redundancy and service, so they do not call admit.

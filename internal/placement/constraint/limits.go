@@ -1,4 +1,4 @@
-package decision
+package constraint
 
 import (
 	"slices"
@@ -6,10 +6,10 @@ import (
 	"github.com/droverhq/drover/pluginapi"
 )
 
-// Limits counts what each node holds against the hard limits of a policy. A moving shard counts on both of its nodes,
+// limits counts what each node holds against the hard limits of a policy. A moving shard counts on both of its nodes,
 // and an unknown figure as the mean of the known ones, without those of waiting shards. The units and their bounds are
 // those of package policy, so that both agree on what fits.
-type Limits struct {
+type limits struct {
 	in   *pluginapi.Snapshot
 	list []limit
 	// unmeasured says that a hard limit is not checked, because none of its shards has a figure.
@@ -25,9 +25,9 @@ type limit struct {
 	guessed    []bool   // by node: it owns a shard that counts as the mean
 }
 
-// HardLimits counts the shards of a snapshot against those of its terms that are hard limits.
-func HardLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *Limits {
-	ls, index := &Limits{in: in}, -1
+// countLimits counts the shards of a snapshot against those of its terms that are hard limits.
+func countLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *limits {
+	ls, index := &limits{in: in}, -1
 	for k := range terms {
 		t := &terms[k]
 		if t.Kind != pluginapi.TermLimit {
@@ -48,7 +48,7 @@ func HardLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *Limits {
 		ls.add(uint32(shard), in.OwnerOf(uint32(shard)))
 	}
 	for _, b := range in.Busy {
-		ls.Add(b.Shard, b.Target)
+		ls.arrive(b.Shard, b.Target)
 	}
 	return ls
 }
@@ -106,31 +106,23 @@ func (l *limit) of(shard uint32) uint64 {
 	return uint64(l.values[shard])
 }
 
-// Exceeded returns the label of the first limit over which a shard would take a node, or which the node
+// exceeded returns the label of the first limit over which the shard of a query would take a node, or which the node
 // exceeds already. Otherwise it returns "".
-func (ls *Limits) Exceeded(shard uint32, node int) string {
-	if node == pluginapi.NoTarget || node == ls.in.OwnerOf(shard) {
+func (ls *limits) exceeded(q query, node int) string {
+	if node == pluginapi.NoTarget || !q.alone && node == ls.in.OwnerOf(q.shard) {
 		return ""
 	}
 	for k := range ls.list {
 		l := &ls.list[k]
-		if l.term.Selects(shard) && l.used[node]+l.of(shard) > l.most[node] {
+		needed, freed := l.of(q.shard), l.sum(q.leaving)
+		if !q.alone {
+			needed += l.used[node] + l.sum(q.arriving)
+		}
+		if l.term.Selects(q.shard) && needed > l.most[node]+freed {
 			return l.label
 		}
 	}
 	return ""
-}
-
-// FitsAlone reports whether a shard would be within the limits of a node without other shards.
-func (ls *Limits) FitsAlone(shard uint32, node int) bool {
-	return !slices.ContainsFunc(ls.list, func(l limit) bool { return l.of(shard) > l.most[node] })
-}
-
-// FitsInstead reports whether some shards would be within the limits of a node once others have left it.
-func (ls *Limits) FitsInstead(shards, leaving []uint32, node int) bool {
-	return !slices.ContainsFunc(ls.list, func(l limit) bool {
-		return l.used[node]+l.sum(shards) > l.most[node]+l.sum(leaving)
-	})
 }
 
 func (l *limit) sum(shards []uint32) (total uint64) {
@@ -140,34 +132,20 @@ func (l *limit) sum(shards []uint32) (total uint64) {
 	return total
 }
 
-// LacksFigures reports whether a hard limit has no figure at all, or none for a shard that a node owns.
-func (ls *Limits) LacksFigures(node int) bool {
+// lacksFigures reports whether a hard limit has no figure at all, or none for a shard that a node owns.
+func (ls *limits) lacksFigures(node int) bool {
 	return ls.unmeasured || node != pluginapi.NoTarget &&
 		slices.ContainsFunc(ls.list, func(l limit) bool { return l.guessed[node] })
 }
 
-// FirstExceeded adds the moves of a decision in order, up to the first that exceeds a limit. A pin is not the
-// strategy's choice, so it is skipped if it does not fit.
-func (ls *Limits) FirstExceeded(moves []pluginapi.Move) (shard uint32, node int, label string) {
-	for _, mv := range moves {
-		label = ls.Exceeded(mv.Shard, mv.Target)
-		if label == "" {
-			ls.Add(mv.Shard, mv.Target)
-		} else if ls.in.PinnedTo(mv.Shard) != mv.Target {
-			return mv.Shard, mv.Target, label
-		}
-	}
-	return 0, 0, ""
-}
-
-// Add counts a shard on a node to which it is on its way.
-func (ls *Limits) Add(shard uint32, node int) {
+// arrive counts a shard on a node to which it is on its way.
+func (ls *limits) arrive(shard uint32, node int) {
 	if node != ls.in.OwnerOf(shard) {
 		ls.add(shard, node)
 	}
 }
 
-func (ls *Limits) add(shard uint32, node int) {
+func (ls *limits) add(shard uint32, node int) {
 	for k := 0; k < len(ls.list) && node != pluginapi.NoTarget; k++ {
 		ls.list[k].used[node] += ls.list[k].of(shard)
 	}

@@ -1,4 +1,4 @@
-package decision
+package constraint
 
 import (
 	"testing"
@@ -36,17 +36,17 @@ func TestHardLimits(t *testing.T) {
 		in := &pluginapi.Snapshot{
 			Owners: []uint32{0, 1, pluginapi.NoOwner}, Busy: []pluginapi.Busy{{Shard: 1, Target: 0}}, Load: c.load,
 		}
-		under := func(most uint64) *Limits {
-			return HardLimits([]pluginapi.Term{
+		under := func(most uint64) *limits {
+			return countLimits([]pluginapi.Term{
 				{Kind: pluginapi.TermLimit, Of: "#shards", Nodes: []uint64{0, 0}},
 				{Kind: pluginapi.TermLimit, Of: c.of, Hard: true, Shards: c.shards, Nodes: []uint64{most, most}},
 			}, in)
 		}
 		for node, most := range c.needs {
-			assert.Empty(t, under(most).Exceeded(2, node), name)
-			assert.Equal(t, most == 0, under(most).LacksFigures(node), name)
+			assert.Empty(t, under(most).exceeded(query{shard: 2}, node), name)
+			assert.Equal(t, most == 0, under(most).lacksFigures(node), name)
 			if most > 0 {
-				assert.Equal(t, "Limit 2", under(most-1).Exceeded(2, node), name)
+				assert.Equal(t, "Limit 2", under(most-1).exceeded(query{shard: 2}, node), name)
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package scheduler
+package constraint
 
 import "github.com/droverhq/drover/internal/protocol"
 
@@ -12,39 +12,40 @@ func MayFailOver(e *protocol.Entry) bool {
 }
 
 // countFailovers adds the shards that the proposed entries may fail over, once each.
-func (r *Rules) countFailovers() {
-	v := r.view
-	if !v.HasReplicas() {
+func (s *Set) countFailovers() {
+	t := s.t
+	if !t.HasReplicas() {
 		return
 	}
 	leaving, released := map[uint32]bool{}, map[uint32]bool{} // by slot, and by shard
-	for _, e := range r.usage.proposed {
-		switch {
+	for _, r := range s.usage.reservations {
+		switch e := r.failover; {
+		case e == nil:
 		case e.Deregister != nil:
-			leaving[v.Cluster().SlotOf(e.Deregister.Member)] = true
-		case e.ReleaseShards != nil && e.ReleaseShards.Type == v.Name():
-			for _, s := range e.ReleaseShards.Shards {
-				released[uint32(s.Shard)] = true
+			leaving[t.Cluster().SlotOf(e.Deregister.Member)] = true
+		case e.ReleaseShards != nil && e.ReleaseShards.Type == t.Name():
+			for _, shard := range e.ReleaseShards.Shards {
+				released[uint32(shard.Shard)] = true
 			}
 		case e.Register != nil, e.SetDrain != nil:
 			leaving[0] = true // the shards that wait for a replica
 		}
 	}
-	for i, owner := range v.Owners() {
+	for i, owner := range t.Owners() {
 		losesOwner := leaving[owner] || released[uint32(i)]
-		if losesOwner && v.StoreOf(uint32(i)) != 0 {
-			r.countOnReplicas(uint32(i))
+		if losesOwner && t.StoreOf(uint32(i)) != 0 {
+			s.countOnReplicas(uint32(i))
 		}
 	}
 }
 
-func (r *Rules) countOnReplicas(i uint32) {
-	v := r.view
-	replicas := v.Replicas(i)
-	for _, slot := range v.Slots() {
-		isCounted := slot == v.Owner(i) || slot == v.Target(i)
-		if !isCounted && replicas.Has(v.Cluster().StoreAt(slot)) {
-			r.count(i, v.Cluster().MemberAt(slot))
+func (s *Set) countOnReplicas(i uint32) {
+	t := s.t
+	replicas := t.Replicas(i)
+	for _, slot := range t.Slots() {
+		isCounted := slot == t.Owner(i) || slot == t.Target(i)
+		if !isCounted && replicas.Has(t.Cluster().StoreAt(slot)) {
+			s.count(i, t.Cluster().MemberAt(slot))
 		}
 	}
 }
