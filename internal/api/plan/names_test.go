@@ -38,6 +38,10 @@ func TestPlansWithNames(t *testing.T) {
 		typ := v.Types[slices.IndexFunc(v.Types, func(v spec.PlanTypeView) bool { return v.Type == "poller" })]
 		assert.Equal(t, 60, typ.Shards, name)
 		assert.Zero(t, typ.Now.Down.Count, name)
+		if c.want != "safe" { // as explain would say it
+			assert.Regexp(t, `shard "s\d+": .*no available worker may take it: worker \w+ does not match the name's `+
+				`require = "zone=z0"`, v.Findings[0].Message, name)
+		}
 		if name == "a zone" {
 			want := []string{"s1", "s3", "s5", "s7", "s9", "s31", "s33", "s35", "s37", "s39"}
 			assert.Equal(t, want, typ.Recovered.Down.Names)

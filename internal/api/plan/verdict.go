@@ -174,7 +174,8 @@ func (s *simulation) judgeType(f *findings, t *spec.PlanTypeView) {
 		}
 	}
 	first, last := &t.AtOnce, &t.Recovered
-	shards(spec.PlanUnsafe, "down", max(first.Down.Count, last.Down.Count), "be down")
+	why := s.whyNoNode(t.Type, last.Down.First)
+	shards(spec.PlanUnsafe, "down", max(first.Down.Count, last.Down.Count), "be down"+why)
 	shards(spec.PlanUnsafe, "blocked", last.Blocked.Count, "stay below min_replicas, and take no writes")
 	shards(spec.PlanUnsafe, "blocked", first.Blocked.Count-last.Blocked.Count,
 		"take no writes until a new replica is in sync")
@@ -190,6 +191,28 @@ func (s *simulation) judgeType(f *findings, t *spec.PlanTypeView) {
 	}
 }
 
+// whyNoNode returns a clause with what explain would say of the first of some shards for which the constraints leave no
+// node, or "".
+func (s *simulation) whyNoNode(t sharding.TypeName, shards []sharding.ShardID) string {
+	for _, shard := range shards {
+		if why := s.Machine.Obstacles(t, shard).NoNode; why != "" {
+			return fmt.Sprintf(" (shard %s: %s)", s.State.Type(t).Label(uint32(shard)), why)
+		}
+	}
+	return ""
+}
+
+// whyKept is whyNoNode for the first shards of a type that a node owns.
+func (s *simulation) whyKept(t sharding.TypeName, n *model.Node) string {
+	const examined = 100
+	var shards []sharding.ShardID
+	owned := s.State.Type(t).ShardsOf(s.State.SlotOf(n.Member))
+	for _, i := range owned[:min(len(owned), examined)] {
+		shards = append(shards, sharding.ShardID(i))
+	}
+	return s.whyNoNode(t, shards)
+}
+
 // copyReserve returns the free space below which a store takes no copies, as in Tight of internal/storage/pebblestore.
 func copyReserve(diskSize float64) float64 { return min(256<<20, diskSize/8) }
 
@@ -199,8 +222,12 @@ func (s *simulation) judgeNodes(f *findings, nodeRate float64) {
 	for _, n := range s.Nodes {
 		u, name := usage[n], n.Member.Node
 		if n.Change == model.Drained && u.Shards+u.Standbys > 0 {
-			f.add(spec.PlanUnsafe, "stuck", "node %s would keep %s and %s that no other node takes", name,
-				scheduler.Count(u.Shards, "shard"), scheduler.Count(u.Standbys, "standby"))
+			var why string
+			for _, t := range s.State.Types() {
+				why = cmp.Or(why, s.whyKept(t, n))
+			}
+			f.add(spec.PlanUnsafe, "stuck", "node %s would keep %s and %s that no other node takes%s", name,
+				scheduler.Count(u.Shards, "shard"), scheduler.Count(u.Standbys, "standby"), why)
 		}
 		free, size := n.Disk(u)
 		if lack := copyReserve(size) - free; size > 0 && lack > 0 && u.Bytes > n.Reported.Bytes {

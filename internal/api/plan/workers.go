@@ -113,16 +113,19 @@ func (s *simulation) judgeWorkers(f *findings) {
 	if len(s.Workers) == 0 {
 		return
 	}
-	usage, kept := s.Usage(), map[sharding.TypeName]int{}
+	usage, kept, why := s.Usage(), map[sharding.TypeName]int{}, map[sharding.TypeName]string{}
 	for _, w := range s.Workers {
 		if w.Change == model.Drained {
 			kept[w.WorksOn] += usage[w].Shards
+			if why[w.WorksOn] == "" {
+				why[w.WorksOn] = s.whyKept(w.WorksOn, w)
+			}
 		}
 	}
 	for _, t := range s.State.Types() {
 		if kept[t] > 0 {
-			f.add(spec.PlanUnsafe, "stuck", "draining workers would keep %s of %s that no other worker takes",
-				scheduler.Count(kept[t], "shard"), t)
+			f.add(spec.PlanUnsafe, "stuck", "draining workers would keep %s of %s that no other worker takes%s",
+				scheduler.Count(kept[t], "shard"), t, why[t])
 		}
 	}
 }

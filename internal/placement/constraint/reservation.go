@@ -46,8 +46,6 @@ type Reservation struct {
 	set      *Set
 	arrivals []arrival
 	failover *protocol.Entry // that may fail over shards (failover.go), or nil
-
-	limitsOnly bool
 }
 
 type arrival struct {
@@ -65,8 +63,6 @@ func (s *Set) Reserve() *Reservation {
 // ReserveEntry returns a reservation for the owners that an entry chooses, or may fail over to.
 func (s *Set) ReserveEntry(e *protocol.Entry) *Reservation {
 	r := s.Reserve()
-	r.limitsOnly = true
-	s.usage.counted = nil
 	switch {
 	case e.PlanMoves != nil:
 		for _, mv := range e.PlanMoves.Moves {
@@ -77,7 +73,7 @@ func (s *Set) ReserveEntry(e *protocol.Entry) *Reservation {
 			r.Add(uint32(home.Shard), home.Owner)
 		}
 	default:
-		r.failover = e
+		r.failover, s.usage.counted = e, nil
 	}
 	return r
 }
@@ -89,7 +85,7 @@ func (r *Reservation) Add(shard uint32, at sharding.Member) {
 		return
 	}
 	r.arrivals = append(r.arrivals, arrival{shard, at})
-	if s.t.HasWorkers() && !r.limitsOnly {
+	if s.t.HasWorkers() {
 		if u.reserved == nil {
 			u.reserved = map[sharding.Member]int{}
 		}
@@ -108,9 +104,6 @@ func (r *Reservation) Release() {
 		u.counted = nil
 	}
 	for _, a := range r.arrivals {
-		if r.limitsOnly {
-			break
-		}
 		if u.reserved[a.at] > 1 {
 			u.reserved[a.at]--
 		} else {

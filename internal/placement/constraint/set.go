@@ -15,6 +15,8 @@ type Leader interface {
 	Charge(count int, each time.Duration)
 	// ReadsTerms reports whether the terms of a strategy will be read. Otherwise only its decisions bring any.
 	ReadsTerms() bool
+	// MaySwap reports whether an entry is on its way into the log that may bring other terms.
+	MaySwap() bool
 	// Loads returns the present figures of the type's shards.
 	Loads() pluginapi.ShardLoads
 	// Quarantined reports whether a shard is in quarantine.
@@ -75,8 +77,12 @@ func (s *Set) Check(shard, slot uint32) Verdict {
 	return s.evaluate(query{shard: shard, node: s.t.Node(slot)}, false)
 }
 
-// CheckRequest is Check for an operator's move or pin.
+// CheckRequest is Check for an operator's move or pin. The log does not tie those to a strategy, so nothing is known
+// while another may be activated first.
 func (s *Set) CheckRequest(shard, slot uint32) Verdict {
+	if s.leader.MaySwap() {
+		return s.verdict(UnknownTerms, "", s.t.Node(slot))
+	}
 	return s.evaluate(query{shard: shard, node: s.t.Node(slot)}, true)
 }
 
@@ -88,24 +94,6 @@ func (s *Set) CheckAlone(shard, slot uint32) Verdict {
 // CheckExchange is Check for a node at which further shards had arrived, and which some of its own had left.
 func (s *Set) CheckExchange(shard, slot uint32, arriving, leaving []uint32) Verdict {
 	return s.evaluate(query{shard: shard, node: s.t.Node(slot), arriving: arriving, leaving: leaving}, false)
-}
-
-// Mask is a set of kinds.
-type Mask uint16
-
-// CheckOnly is Check for some of the constraints.
-func (s *Set) CheckOnly(mask Mask, shard, slot uint32) Verdict {
-	q := query{shard: shard, node: s.t.Node(slot)}
-	for kind := None + 1; kind < NumKinds; kind++ {
-		if mask&(1<<kind) == 0 {
-			continue
-		}
-		refuses, rule := constraints[kind].check(s, q)
-		if refuses {
-			return s.verdict(kind, rule, q.node)
-		}
-	}
-	return Verdict{}
 }
 
 func (s *Set) evaluate(q query, byOperator bool) Verdict {
@@ -131,7 +119,12 @@ func (s *Set) verdict(kind Kind, rule string, n *metadata.Node) Verdict {
 }
 
 // IsFull reports whether a node can take no further shard, whichever that is. It spares a Check for each.
-func (s *Set) IsFull(slot uint32) bool { return s.t.HasWorkers() && s.t.Capacity(slot) <= 0 }
+func (s *Set) IsFull(slot uint32) bool { return s.t.HasWorkers() && s.freePlaces(s.t.Node(slot)) <= 0 }
+
+// freePlaces returns how many more shards worker.max_shards allows a worker.
+func (s *Set) freePlaces(n *metadata.Node) int {
+	return s.t.Capacity(n.Slot) - s.usage.reserved[n.Member]
+}
 
 // isCounted reports whether the node has the shard, or is getting it. Then the shard needs no more room there.
 func (s *Set) isCounted(q query) bool {
@@ -165,15 +158,18 @@ func (s *Set) checkMaxShards(q query) (bool, string) {
 	if !s.t.HasWorkers() || q.alone || s.isCounted(q) {
 		return false, ""
 	}
-	room := s.t.Capacity(q.node.Slot) - s.usage.reserved[q.node.Member] + len(q.leaving)
-	return room < 1+len(q.arriving), ""
+	return s.freePlaces(q.node)+len(q.leaving) < 1+len(q.arriving), ""
 }
 
 func (s *Set) checkHardLimit(q query) (bool, string) {
 	if !s.HasLimits() || s.isCounted(q) {
 		return false, ""
 	}
-	label := s.limits().exceeded(q, s.Policy.at(q.node).index)
+	node := s.Policy.at(q.node)
+	if !node.evaluated { // its limit is not known
+		return false, ""
+	}
+	label := s.limits().exceeded(q, node.index)
 	return label != "", label
 }
 
@@ -190,6 +186,6 @@ func (s *Set) checkTermsKnown(q query) (bool, string) {
 }
 
 func (s *Set) checkFiguresKnown(q query) (bool, string) {
-	isNew := s.HasLimits() && s.leader.Now() < s.usage.awaitUntil
+	isNew := s.HasLimits() && s.leader.Now() < s.usage.awaitUntil && !s.isCounted(q)
 	return isNew && s.limits().lacksFigures(s.Policy.at(q.node).index), ""
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
@@ -184,11 +183,8 @@ func (m *Machine) pin(q PinShard) (*protocol.Entry, Result) {
 			return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none or lacks the role",
 				q.Node, q.Type)
 		}
-		checks := []Result{m.checkConstraints(1<<constraint.TypeRule|1<<constraint.NameRule, t, i, n), m.checkConstraints(maskTerms, t, i, n), m.checkConstraints(1<<constraint.MaxShards, t, i, n)}
-		for _, r := range checks {
-			if r.Code != "" {
-				return nil, r
-			}
+		if r := m.checkConstraints(t, i, n); r.Code != "" {
+			return nil, r
 		}
 	}
 	body := &protocol.PinShard{Type: q.Type, Shard: sharding.ShardID(i), Node: q.Node, Name: q.Name}
@@ -208,6 +204,7 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 	}
 	to := m.state.MemberAt(n)
 	d := protocol.Decision{Cause: protocol.CauseOperator}
+	refusal := m.checkConstraints(t, i, n)
 	switch owner := m.state.MemberAt(t.Owner(i)); {
 	case t.IsAlias(i) || t.InSplit(i) && owner != to && !t.IsCopying(i) && t.Owner(i) != 0:
 		return nil, refuse(CodeConflict, "shard %d of %s cannot move until its split is done: see drover cluster "+
@@ -220,22 +217,16 @@ func (m *Machine) move(q MoveShard) (*protocol.Entry, Result) {
 		return &protocol.Entry{Kind: protocol.KindAbortMove, AbortMove: body}, Result{}
 	case !t.Wanted(i):
 		return nil, refuse(CodeConflict, "shard %s of %s is paused: resume it first", t.Label(i), q.Type)
-	case !t.Permits(i, n):
-		return nil, m.checkConstraints(1<<constraint.NameRule, t, i, n)
 	case owner != to && copyObstacle(m.state, t, i, n) != "":
 		return nil, refuse(CodeConflict, "the state of shard %d of %s is in data_dir of node %s, %s", q.Shard, q.Type,
 			m.state.Store(t.StoreOf(i)).Node, copyObstacle(m.state, t, i, n))
-	case t.Node(n).Forbidden:
-		return nil, m.checkConstraints(1<<constraint.TypeRule, t, i, n)
-	case owner != to && m.checkConstraints(maskTerms, t, i, n).Code != "":
-		return nil, m.checkConstraints(maskTerms, t, i, n)
+	case refusal.Code != "" && (owner != to || t.Node(n).Forbidden):
+		return nil, refusal
 	case !t.Eligible(to) && t.HasWorkers():
 		return nil, refuse(CodeRefused, "worker %s is draining or ending: see drover cluster workers %s", q.To, q.Type)
 	case !t.Eligible(to):
 		return nil, refuse(CodeRefused, "node %s may not have shards of %s: it hosts none, lacks the role or is "+
 			"draining", q.To, q.Type)
-	case owner != to && t.Capacity(n) <= 0:
-		return nil, m.checkConstraints(1<<constraint.MaxShards, t, i, n)
 	case owner != to && m.run(t).scheduler.Refuses(i, to) != "":
 		return nil, refuse(CodeConflict, "%s %s is unhealthy (%s): choose another %[1]s, or repair this one first",
 			t.OwnerNoun(), q.To, scheduler.Messages(m.state.ConditionsAt(n)))

@@ -35,6 +35,7 @@ type modules struct {
 	reads   int
 	memos   map[string][]byte // of one of namedPolicies, by class
 	traps   string            // the node for which its Require cannot be evaluated
+	script  *script           // the strategy "script"
 	// probe, if set, is the result for a policy that exports no terms.
 	probe func(*pluginapi.Snapshot) protocol.RequireStatus
 }
@@ -53,6 +54,8 @@ func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *con
 	switch {
 	case s.noTerms:
 		return nil
+	case spec.Source == "script":
+		return s.script.terms(in)
 	case namedPolicies[spec.Digest] != nil:
 		terms, _ := namedPolicies[spec.Digest].(pluginapi.TermStater).Terms(in)
 		return constraint.TermsOf(terms.List)
@@ -72,6 +75,9 @@ func (s *modules) terms(spec protocol.StrategySpec, in *pluginapi.Snapshot) *con
 }
 
 func (s *modules) decide(ask AskStrategy) (ev StrategyAnswered) {
+	if ask.Spec.Source == "script" {
+		return s.script.decide(ask)
+	}
 	ev.Ask = ask.Ask
 	strategy := answer(specOf("leastshard"))
 	named := namedPolicies[ask.Spec.Digest]
@@ -191,7 +197,7 @@ func TestShardsWaitWithoutTerms(t *testing.T) {
 	r.at = r.at.Add(termsTimeout)
 	refusal := of[Answer](r.do(r.ticked()))[0]
 	assert.Equal(t, CodeRefused, refusal.Code)
-	assert.Contains(t, refusal.Err, "has not been able to read")
+	assert.Contains(t, refusal.Err, "has yet to read")
 
 	r.modules.noTerms = false
 	r.runInEU(2 * workerLease)

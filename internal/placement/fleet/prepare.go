@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/workerapi"
@@ -96,13 +95,14 @@ func (f *Fleet) reviewPreparations(now sharding.Instant) {
 	for _, i := range slices.Sorted(maps.Keys(f.shards.preparations)) {
 		p := f.shards.preparations[i]
 		owner, target := t.Node(t.Owner(i)), t.Node(p.target)
+		forbids := func(n *metadata.Node) bool { return f.Constraints().Check(i, n.Slot).Forbids() }
 		switch late := now.Sub(p.since) > f.prepareTimeout(); {
 		case p.ended():
-		case !target.Eligible() || target.Severity > max(owner.Severity, p.severity) || f.Constraints().CheckOnly(1<<constraint.PolicyRule, i, target.Slot).Forbids():
+		case !target.Eligible() || target.Severity > max(owner.Severity, p.severity) || forbids(target):
 			p.abort = "it may no longer get the shard"
 		case t.Pin(i) != p.pin && t.PinnedElsewhere(i, target.Member):
 			p.abort = "the shard has been pinned to another worker"
-		case !t.MayAwaitTarget(i) || f.Constraints().CheckOnly(1<<constraint.PolicyRule, i, owner.Slot).Forbids():
+		case !t.MayAwaitTarget(i) || forbids(owner):
 			p.begin = true
 		case late && isOptional(t.LastCause(i)) && !owner.Drains:
 			f.failPreparation(now, i, workerapi.PreparationTimedOut)

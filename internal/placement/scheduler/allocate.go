@@ -114,7 +114,7 @@ func (a *allocator) run() {
 	if len(v.Slots()) > FewMembers && !v.Fits(int(v.NumShards()), CostOfInput) { // the next event comes soon
 		return
 	}
-	shards, possible := a.takeDue(v.Now()), a.hosts.anyCapacity()
+	shards, possible := a.takeDue(v.Now()), a.hosts.mayAllocate()
 	for _, p := range a.preallocators {
 		shards = p.preallocate(a, shards)
 	}

@@ -183,7 +183,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	if r.Verdict == VerdictOK && len(declined) > exchanged {
 		s.allocator.warnDeclined(c, len(declined)-exchanged, r.Homes.Reason)
 	}
-	s.view.dropExcluded(c.Shards, owners)
+	s.dropExcluded(c, owners)
 	for k, i := range c.Shards {
 		if owners[k].IsZero() {
 			s.displacer.add(i)
@@ -191,7 +191,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 	}
 	if c.cause == Allocation {
 		if !slices.ContainsFunc(owners, func(who sharding.Member) bool { return !who.IsZero() }) {
-			declined = c.Shards // every chosen worker is full, so another call now would end the same way
+			declined = c.Shards // every chosen node is refused, so another call now would end the same way
 		}
 		s.allocator.postpone(declined, s.view.nextInterval())
 		s.allocator.assign(c, r, owners)
@@ -225,23 +225,30 @@ func (v *View) pinnedOwner(c *Call, i uint32) sharding.Member {
 		return sharding.Member{}
 	}
 	who := c.memberAt(c.Input.NodeIndex(string(pin)))
-	if !containsMember(c.choice.permitted, who) || v.masked(maskRules, i, who).Forbids() {
+	if !containsMember(c.choice.permitted, who) || v.verdict(i, who).Forbids() {
 		return sharding.Member{}
 	}
 	return who
 }
 
-// dropExcluded removes the owners that a strategy should not have chosen, since it does not know every constraint.
-func (v *View) dropExcluded(shards []uint32, owners []sharding.Member) {
-	if v.Fleet == nil {
+// dropExcluded removes the owners that a strategy should not have chosen. It does not know every constraint.
+func (s *Scheduler) dropExcluded(c *Call, owners []sharding.Member) {
+	v, off := s.view, &s.view.config.OffRules
+	if off.PolicyHome || off.PolicyMove {
 		return
 	}
-	given := map[sharding.Member]int{}
-	for k, who := range owners {
-		given[who]++
-		if given[who] > v.Capacity(v.Cluster().SlotOf(who)) || v.Fleet.Quarantined(shards[k]) {
+	reserved := v.constraints.Reserve()
+	defer reserved.Release()
+	for k, i := range c.Shards {
+		if owners[k].IsZero() {
+			continue
+		}
+		in := v.intent(c.cause, i, owners[k], "")
+		if verdict := v.verdictOn(&in); verdict.Excludes() {
+			s.refusals.record(&in, refusal{reason: verdict.String()})
 			owners[k] = sharding.Member{}
 		}
+		reserved.Add(i, owners[k])
 	}
 }
 

@@ -15,12 +15,25 @@ import (
 // fewest workers comes first, because the others can make way for it. A type without names has only class 0.
 
 // ofClass returns the candidates for a class. For a shard without an owner they are the healthiest of the permitted
-// workers, since any owner is better than none.
+// workers that are not full, since any owner is better than none.
 func (h *hosts) ofClass(cause Cause, class int) []sharding.Member {
-	if cause == Allocation {
-		return h.findCandidates(h.view.constraints.InClass(class, h.view.Living()))
+	v := h.view
+	if cause != Allocation {
+		return v.constraints.InClass(class, h.findCandidates(v.Living()))
 	}
-	return h.view.constraints.InClass(class, h.findCandidates(h.view.Living()))
+	nodes := v.constraints.InClass(class, v.Living())
+	if v.Fleet != nil {
+		nodes = unlessAll(h.findHosts(nodes), func(who sharding.Member) bool { return !v.hasCapacity(who) })
+	}
+	return h.findCandidates(nodes)
+}
+
+// mayAllocate reports whether some node may have room for a shard without an owner.
+func (h *hosts) mayAllocate() bool {
+	if len(h.candidates) == 0 {
+		return false
+	}
+	return h.anyCapacity() || slices.ContainsFunc(h.ofClass(Allocation, 0), h.view.hasCapacity)
 }
 
 // width returns how many candidates a class permits.

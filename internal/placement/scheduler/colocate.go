@@ -16,9 +16,9 @@ import (
 //     leading type may have moved for free, or not at all.
 //   - In a drain, it goes where its leading shard goes, so that it is copied only once.
 //
-// It follows only to its own candidates, so require, health and hosting come first, and so does its own pin. Where it
-// cannot follow, its own strategy allocates it. If a node excludes it for good, or its leading shard is not in use,
-// that strategy also rebalances it, and sees the other shards as pinned.
+// It follows only to its own candidates, so its constraints, health and hosting come first, and so does its own pin.
+// Where it cannot follow, its own strategy allocates it. If that node may not take it, or its leading shard is not in
+// use, that strategy also rebalances it, and sees the other shards as pinned.
 //
 // Nothing waits long for a leading shard, and failover does not look at it. So the two may be apart for a while.
 
@@ -118,7 +118,8 @@ func (c *colocator) nextIntent(i uint32) (in Intent, wanted bool) {
 	case shard.Owner != lead.Owner:
 		in = v.intent(Colocation, i, v.Node(lead.Owner).Member, "")
 		copiedTwice := lead.Target != 0 && v.needsCopy(&in)
-		return in, c.colocation.mayFollowTo(i, lead.Owner) && !copiedTwice
+		verdict, follows := c.colocation.verdictBeside(i, lead.Owner)
+		return in, follows && !verdict.Forbids() && !copiedTwice // it is checked again until there is room
 	case shard.Copies == nil || lead.Copies == nil || lead.Target != 0:
 		return in, false
 	}

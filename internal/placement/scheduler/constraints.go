@@ -14,22 +14,6 @@ import (
 // the nodes that a verdict excludes. Whatever the source has asked, every owner passes View.finalVerdict before it is
 // proposed: in allocator.assign for a shard without an owner, and in Scheduler.propose for a move.
 
-// The masks are the subsets of the constraints that each caller has asked for so far.
-const (
-	maskPolicy  constraint.Mask = 1 << constraint.PolicyRule
-	maskRules                   = maskPolicy | 1<<constraint.NameRule
-	maskLimit   constraint.Mask = 1 << constraint.HardLimit
-	maskFits                    = maskRules | maskLimit
-	maskMax     constraint.Mask = 1 << constraint.MaxShards
-	maskTrim                    = maskMax | 1<<constraint.Quarantine
-	maskFigures constraint.Mask = 1 << constraint.UnknownFigures
-	maskPending                 = maskFigures | 1<<constraint.UnknownTerms
-)
-
-func (v *View) masked(mask constraint.Mask, i uint32, who sharding.Member) constraint.Verdict {
-	return v.constraints.CheckOnly(mask, i, v.Cluster().SlotOf(who))
-}
-
 // verdict returns whether a shard may go to a member, or stay there.
 func (v *View) verdict(i uint32, who sharding.Member) constraint.Verdict {
 	return v.constraints.Check(i, v.Cluster().SlotOf(who))
@@ -38,13 +22,7 @@ func (v *View) verdict(i uint32, who sharding.Member) constraint.Verdict {
 // finalVerdict is verdict for an owner that is about to be proposed. If that has to wait for the policy's terms, it has
 // them read.
 func (v *View) finalVerdict(i uint32, who sharding.Member) constraint.Verdict {
-	verdict := v.masked(maskFigures, i, who)
-	if verdict.Permits() {
-		verdict = v.masked(maskPending, i, who)
-	}
-	if verdict.Permits() {
-		verdict = v.masked(maskPolicy|maskLimit, i, who)
-	}
+	verdict := v.verdict(i, who)
 	if verdict.Kind == constraint.UnknownTerms {
 		v.awaitsTerms = true
 		v.constraints.Policy.MembersChanged()
@@ -59,13 +37,11 @@ func (v *View) hasCapacity(who sharding.Member) bool {
 
 // anyMayTake reports whether a source may choose one of some members for a shard.
 func (v *View) anyMayTake(i uint32, members []sharding.Member) bool {
-	return slices.ContainsFunc(members, func(who sharding.Member) bool {
-		return !v.masked(maskFits, i, who).Excludes()
-	})
+	return slices.ContainsFunc(members, func(who sharding.Member) bool { return !v.verdict(i, who).Excludes() })
 }
 
-// verdictOn returns the final verdict on the target of an intent. Constraints do not bind standbys, which have the
-// type's rule alone. Nor do they bind a promotion when the owner ends or fails, because a failover would do the same.
+// verdictOn returns the final verdict on the target of an intent. A standby is bound by the type's rule alone, which the
+// log checks. So is a promotion when the owner ends or fails, because a failover would do the same.
 func (v *View) verdictOn(in *Intent) constraint.Verdict {
 	isUrgent := in.Cause == Shutdown || in.Cause == Evacuation
 	isFailover := isUrgent && v.Shard(in.Shard).HasState && !v.needsCopy(in)
@@ -92,7 +68,7 @@ func (v *View) breaksConstraint(in *Intent) string {
 
 // withinConstraints returns the admitted moves that also fit together.
 func (s *Scheduler) withinConstraints(intents []Intent) []Intent {
-	if !s.view.constraints.HasLimits() {
+	if s.view.Fleet == nil && !s.view.constraints.HasLimits() { // nothing depends on the other shards
 		return intents
 	}
 	reserved := s.view.constraints.Reserve()
@@ -133,6 +109,7 @@ type leaderFacts struct {
 }
 
 func (f leaderFacts) ReadsTerms() bool          { return f.config.ReadsTerms && !f.config.OffRules.Unread }
+func (f leaderFacts) MaySwap() bool             { return f.config.ReadsTerms && f.Swapping() }
 func (f leaderFacts) Quarantined(i uint32) bool { return f.Fleet != nil && f.Fleet.Quarantined(i) }
 func (f leaderFacts) Spare() sharding.Member    { return f.hosts.spare }
 

@@ -87,7 +87,7 @@ func (d *displacer) plan(b *batch, waiting []uint32) {
 		for j := 0; j < min(len(waiting), maxPlaced) && len(placed)*len(workers) < len(waiting); j++ {
 			with := append(placed, waiting[j])
 			n := sort.Search(len(movable)+1, func(n int) bool { return d.fits(with, movable[:n], workers[k]) })
-			if n <= len(movable) && !v.masked(maskRules, waiting[j], workers[k]).Forbids() {
+			if n <= len(movable) {
 				placed, needed = with, n
 			}
 		}
@@ -102,9 +102,8 @@ func (d *displacer) plan(b *batch, waiting []uint32) {
 func (d *displacer) movable(slot uint32, targets []sharding.Member) []uint32 {
 	v := d.view
 	return slices.DeleteFunc(v.ShardsOf(slot), func(i uint32) bool {
-		takes := func(who sharding.Member) bool { return !v.masked(maskFits, i, who).Excludes() }
 		return v.Owner(i) != slot || v.State(i) != protocol.Homed || v.ClassOf(i) == d.class || v.Held(i) ||
-			v.isSuspect(i) || !slices.ContainsFunc(targets, takes)
+			v.isSuspect(i) || !v.anyMayTake(i, targets)
 	})
 }
 

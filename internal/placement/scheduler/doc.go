@@ -24,16 +24,16 @@
 // to the log. Whatever else it needs is a field of its type: a shared service such as the copy budget, or a narrow
 // function or interface of another source. The [Scheduler] connects them, and tells them of events (events.go).
 //
-// To add a source, give it a [Cause] and a row in source_rules.go, write its run method, and list it in
-// Scheduler.initSources. If its moves can wait for an idle shard, Scheduler.isWanted says when they are given up.
+// To add a source, give it a [Cause] and a row in source_rules.go, write its run method, list it in
+// Scheduler.initSources, and give it a row in the coordinator's TestEverySourceObeysEveryConstraint. If its moves can
+// wait for an idle shard, Scheduler.isWanted says when they are given up.
 // Limits and guards that differ for workers or proxies are in a second table, in kinds.go.
 //
 // The admitted move of a proxy's shard may wait until that is idle (waits.go). It holds up no other source meanwhile.
 //
-// The rule require is not in the table, because nothing overrides it: a forbidden node is not eligible, so it is no
-// candidate, and the log refuses it as a target. The rule prefer is a source (prefer.go), and so is
-// colocate_with (colocate.go). The Require and the hard limits of a policy bind every source too (require.go,
-// limits.go). So does the rule of a name (classes.go).
+// That table says when a shard moves. Where it may go is the business of package constraint, which binds every source
+// (constraints.go). Among the nodes that remain, the filters in input.go choose those that a strategy is offered. The
+// rule prefer is also a source (prefer.go), and so is colocate_with (colocate.go).
 //
 // The scheduler does not choose the successor of a failed owner. That cannot wait for a leader, so it is decided when
 // the log is applied (internal/placement/metadata).

@@ -115,7 +115,7 @@ func (d *drainReturner) run() {
 			delete(d.shards, i)
 		case back && !b.full() && !v.mustLeave(v.ownerOf(i), i):
 			r := d.admit(&b, v.intent(DrainReturn, i, previous, reasonDrainReturn))
-			if r.reason == outranked || d.colocation.follows(i) || v.masked(maskRules, i, previous).Forbids() {
+			if r.reason == outranked || d.colocation.follows(i) || v.verdict(i, previous).Forbids() {
 				delete(d.shards, i) // waiting would not help
 			}
 		}
@@ -141,17 +141,17 @@ func (d *drainReturner) preallocate(a assigner, shards []uint32) (others []uint3
 	v, keepFor := d.view, d.view.LongestKeepFor()
 	var assigned []uint32
 	var owners []sharding.Member
-	given := map[sharding.Member]int{}
+	reserved := v.constraints.Reserve()
 	for _, i := range shards {
-		until, previous := d.keptUntil(i, keepFor), v.NodeNamed(d.shards[i].from).Member
+		until, previous := d.keptUntil(i, keepFor), v.NodeNamed(d.shards[i].from)
+		isBack, verdict := d.hosts.isCandidate(previous.Member), v.constraints.Check(i, previous.Slot)
 		switch {
-		case v.masked(maskRules, i, previous).Forbids(),
-			d.hosts.isCandidate(previous) && given[previous] >= v.Capacity(v.Cluster().SlotOf(previous)):
+		case previous.Registered && verdict.Forbids(), isBack && verdict.Excludes():
 			others = append(others, i)
-		case until != 0 && d.hosts.isCandidate(previous):
+		case until != 0 && isBack:
 			if len(owners) < d.starts.available() {
-				given[previous]++
-				assigned, owners = append(assigned, i), append(owners, previous)
+				reserved.Add(i, previous.Member)
+				assigned, owners = append(assigned, i), append(owners, previous.Member)
 			}
 		case v.Now() < until:
 			a.postpone([]uint32{i}, v.Now().Add(returnEvery))
@@ -160,6 +160,7 @@ func (d *drainReturner) preallocate(a assigner, shards []uint32) (others []uint3
 			others = append(others, i)
 		}
 	}
+	reserved.Release()
 	if owners == nil {
 		return others
 	}

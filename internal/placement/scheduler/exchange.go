@@ -39,5 +39,5 @@ func (s *Scheduler) awaitsPartner(c *Call, i uint32) bool {
 
 // Excuses reports whether a strategy is right to decline a shard: no candidate may take it, or an exchange goes on.
 func (s *Scheduler) Excuses(c *Call, i uint32) bool {
-	return s.awaitsPartner(c, i) || s.view.constraints.Policy.Binds() && !s.view.anyMayTake(i, c.choice.candidates)
+	return s.awaitsPartner(c, i) || !s.view.anyMayTake(i, c.choice.candidates)
 }

@@ -31,8 +31,8 @@ func (s *Scheduler) Explain(i uint32) string {
 	case unallocated && s.view.Fleet != nil && s.view.Fleet.Quarantined(i):
 		return s.quarantine.explain(s.allocator.pending[i].backoff)
 	case s.view.Now() < keptUntil:
-		return fmt.Sprintf("it waits for node %s to restart, for at most %s more (proxy.keep_for)",
-			s.drainReturner.shards[i].from, s.view.timeUntil(keptUntil))
+		return fmt.Sprintf("it waits for %s %s to restart, for at most %s more (%s)", s.view.ownerNoun(),
+			s.drainReturner.shards[i].from, s.view.timeUntil(keptUntil), s.view.keepForKey())
 	case !unallocated && (shard.Owner == 0 || s.view.Busy(i)):
 		return ""
 	case (unallocated || s.view.mustLeave(owner, i)) && s.hosts.gatherUntil != 0:
@@ -163,6 +163,13 @@ func (v *View) ownerNoun() string {
 		return "worker"
 	}
 	return "node"
+}
+
+func (v *View) keepForKey() string {
+	if v.Fleet != nil {
+		return "worker.keep_for"
+	}
+	return "proxy.keep_for"
 }
 
 func (v *View) timeUntil(t sharding.Instant) time.Duration {

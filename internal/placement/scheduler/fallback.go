@@ -44,10 +44,10 @@ func (v *View) fallback(c *Call) pluginapi.Homes {
 			shards[j] = c.Shards[k]
 		}
 		in.Candidates = slices.DeleteFunc(slices.Clone(in.Candidates), func(n int) bool {
-			return v.masked(maskRules, shards[0], c.members[n]).Forbids()
+			return v.verdict(shards[0], c.members[n]).Forbids()
 		})
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
-			return v.masked(maskPending, shards[0], c.members[n]).Class() == constraint.Pending
+			return v.verdict(shards[0], c.members[n]).Class() == constraint.Pending
 		})
 		chosen := Fallback(&in, shards)
 		for j, k := range positions {
@@ -69,7 +69,7 @@ func (v *View) makeFit(c *Call, nodes []int) {
 		nodes[k] = pluginapi.NoTarget
 		for j := range candidates {
 			n := candidates[(first+j)%len(candidates)]
-			if v.masked(maskFits|maskPending, i, c.members[n]).Permits() {
+			if v.verdict(i, c.members[n]).Permits() {
 				nodes[k] = n
 				reserved.Add(i, c.members[n])
 				break

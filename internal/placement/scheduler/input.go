@@ -118,7 +118,7 @@ func (s *Scheduler) regroup(ch *choice, nodes []sharding.Member) []group {
 	}
 	groups, byRules := []group{{nodes: nodes}}, map[constraint.RuleSet]int{}
 	for _, i := range ch.shards {
-		isOptional := ch.cause == Reallocation && !v.masked(maskRules, i, v.ownerOf(i).Member).Forbids()
+		isOptional := ch.cause == Reallocation && !v.verdict(i, v.ownerOf(i).Member).Forbids()
 		// Room differs from shard to shard, so the group of its rules need not be that of a shard.
 		isSuited := limited && (!v.anyMayTake(i, removed) || v.anyMayTake(i, ch.candidates))
 		if isOptional || isSuited {
@@ -168,9 +168,7 @@ func (s *Scheduler) widerNodes(cause Cause, i uint32) []sharding.Member {
 			return !s.hosts.isCandidate(who) && v.grade(who) > metadata.Slow
 		})
 	}
-	selected := slices.DeleteFunc(slices.Clone(nodes), func(who sharding.Member) bool {
-		return v.masked(maskFits, i, who).Excludes() || !v.hasCapacity(who)
-	})
+	selected, _ := v.constraints.Select(i, nodes)
 	return s.hosts.findCandidates(selected)
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
@@ -48,10 +49,19 @@ func (v *View) leadOf(i uint32) metadata.Shard {
 	return metadata.Shard{}
 }
 
+// verdictBeside returns the verdict on the node in a slot, and whether a shard would follow there if that permits it.
+func (c *colocation) verdictBeside(i, slot uint32) (verdict constraint.Verdict, wanted bool) {
+	v := c.view
+	if slot == 0 || v.Pin(i) != "" || !c.hosts.isCandidate(v.Node(slot).Member) {
+		return constraint.Verdict{}, false
+	}
+	return v.constraints.Check(i, slot), true
+}
+
 // mayFollowTo reports whether a shard may follow to the node in a slot.
 func (c *colocation) mayFollowTo(i, slot uint32) bool {
-	who := c.view.Node(slot).Member
-	return slot != 0 && c.view.Pin(i) == "" && c.hosts.isCandidate(who) && !c.view.masked(maskRules, i, who).Forbids()
+	verdict, wanted := c.verdictBeside(i, slot)
+	return wanted && !verdict.Excludes()
 }
 
 // isLed reports whether a shard belongs on the node of its leading shard. Weaker causes then leave it alone.
@@ -67,7 +77,8 @@ func (c *colocation) follows(i uint32) bool {
 		return false
 	}
 	n := c.view.Node(c.view.leadOf(i).Owner)
-	return !excludes(n) && !c.view.masked(maskRules, i, n.Member).Forbids() || c.destination(i) != nil
+	isAllowed := !excludes(n) && !c.view.constraints.Check(i, n.Slot).Excludes()
+	return isAllowed || c.destination(i) != nil
 }
 
 // mayRebalance reports whether the strategy has shards to balance. That of a follower has those that cannot follow.
@@ -141,8 +152,10 @@ func (c *colocation) preallocate(a assigner, shards []uint32) (others []uint32) 
 	}
 	var assigned []uint32
 	var owners []sharding.Member
+	reserved := c.view.constraints.Reserve()
 	for _, i := range shards {
 		if n := c.destination(i); n != nil {
+			reserved.Add(i, n.Member)
 			assigned, owners = append(assigned, i), append(owners, n.Member)
 			continue
 		}
@@ -151,6 +164,7 @@ func (c *colocation) preallocate(a assigner, shards []uint32) (others []uint32) 
 			others = append(others, i)
 		}
 	}
+	reserved.Release()
 	if owners == nil {
 		return others
 	}

@@ -39,12 +39,12 @@ func (r *rebalancer) admitMisplaced(b *batch, c *Call, plan *pluginapi.Plan) {
 
 // leavesForbidden reports whether an intent takes a shard off a node that is forbidden for it. That outranks prefer.
 func (v *View) leavesForbidden(in *Intent) bool {
-	return in.Role == Owner && v.masked(maskRules, in.Shard, in.from).Forbids()
+	return in.Role == Owner && v.verdict(in.Shard, in.from).Forbids()
 }
 
 // reasonToLeave says that the policy forbids a shard's owner, or else returns the strategy's own reason.
 func (v *View) reasonToLeave(i uint32, own string) string {
-	if verdict := v.masked(maskPolicy, i, v.ownerOf(i).Member); verdict.Kind == constraint.PolicyRule {
+	if verdict := v.verdict(i, v.ownerOf(i).Member); verdict.Kind == constraint.PolicyRule {
 		own = verdict.String()
 	}
 	return metadata.Clip(own)

@@ -85,8 +85,7 @@ func (p *preferrer) run() {
 		if p.cursor >= len(owners) {
 			p.cursor = 0
 		}
-		if i := uint32(p.cursor); worse.Has(owners[i]) && v.Pin(i) == "" && !p.colocation.isLed(i) &&
-			slices.ContainsFunc(p.hosts.preferred, func(who sharding.Member) bool { return !v.masked(maskRules, i, who).Forbids() }) {
+		if i := uint32(p.cursor); worse.Has(owners[i]) && p.mayImprove(i) {
 			found++
 			hasStandby := p.promote(&promotions, i)
 			if !hasStandby {
@@ -104,6 +103,13 @@ func (p *preferrer) run() {
 		slices.Sort(copies.open)
 		p.askForOwners(PreferredNode, copies.open)
 	}
+}
+
+// mayImprove reports whether a shard belongs on a preferred node. Whether one has room is left to the strategy and the
+// final verdict: to find out here would visit every full node for every shard, in each scan.
+func (p *preferrer) mayImprove(i uint32) bool {
+	isAllowed := func(who sharding.Member) bool { return !p.view.verdict(i, who).Forbids() }
+	return p.view.Pin(i) == "" && !p.colocation.isLed(i) && slices.ContainsFunc(p.hosts.preferred, isAllowed)
 }
 
 // promote reports whether a shard has a standby on a better candidate than its owner. If that is in sync, it

@@ -94,8 +94,10 @@ func (q *quarantine) canBeSpare(who sharding.Member) bool {
 		slices.ContainsFunc(v.Fleet.Isolated(), func(i uint32) bool { return q.permits(i, who) })
 }
 
+// permits reports whether a shard could be tried on a worker, once that is empty.
 func (q *quarantine) permits(i uint32, who sharding.Member) bool {
-	return !q.view.masked(maskRules, i, who).Forbids() && !q.view.PinnedElsewhere(i, who)
+	v := q.view
+	return !v.constraints.CheckAlone(i, v.NodeOf(who).Slot).Excludes() && !v.PinnedElsewhere(i, who)
 }
 
 // preallocate gives a quarantined shard to the spare if that is free, and lets the others wait.
@@ -104,12 +106,11 @@ func (q *quarantine) preallocate(a assigner, shards []uint32) (others []uint32) 
 	if v.Fleet == nil || len(v.Fleet.Isolated()) == 0 {
 		return shards
 	}
-	free := !spare.IsZero() && q.isEmpty(spare)
 	for _, i := range shards {
 		switch {
 		case !v.Fleet.Quarantined(i):
 			others = append(others, i)
-		case free && q.permits(i, spare):
+		case !spare.IsZero() && !v.verdict(i, spare).Excludes() && !v.PinnedElsewhere(i, spare):
 			a.assignTo([]uint32{i}, []sharding.Member{spare}, metadata.ReasonTrial)
 			return nil
 		default:

@@ -86,7 +86,7 @@ func (r *returner) run() {
 		}
 		in := v.intent(Return, i, back[c.Preferred], reasonReturn)
 		refused := r.admit(&b, in)
-		if refused.reason == outranked || v.masked(maskRules, i, in.Target).Forbids() { // waiting would not help
+		if refused.reason == outranked || v.verdict(i, in.Target).Forbids() { // waiting would not help
 			delete(r.shards, i)
 		}
 	}

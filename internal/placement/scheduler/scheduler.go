@@ -33,7 +33,7 @@ type Scheduler struct {
 	quarantine *quarantine
 
 	// sources has each of the sources below once, under the first cause that it finds.
-	sources         [numCauses]source
+	sources         [NumCauses]source
 	standbyBalancer standbyBalancer
 	standbyRepairer standbyRepairer
 	allocator       allocator
@@ -113,7 +113,7 @@ func (s *Scheduler) initSources() {
 		env: e, caller: s, budget: s.budget, starts: s.starts, allocatesInBulk: s.allocator.allocatesInBulk,
 		planStandbys: s.standbyBalancer.followPlan, reallocate: s.reallocator.add, last: s.view.Now(),
 	}
-	s.sources = [numCauses]source{
+	s.sources = [NumCauses]source{
 		StandbyBalance:   &s.standbyBalancer, // and StrategyStandby
 		StandbyRepair:    &s.standbyRepairer,
 		Allocation:       &s.allocator,

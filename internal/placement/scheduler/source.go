@@ -31,7 +31,7 @@ func SourceOf(cause protocol.Cause, reason string) string {
 		return c.String()
 	}
 	withReason := slices.Sorted(maps.Values(sourceByReason))
-	for c := range numCauses {
+	for c := range NumCauses {
 		if !slices.Contains(withReason, c) && slices.Contains(sourceRules[c].logged, cause) {
 			return c.String()
 		}

@@ -35,7 +35,7 @@ const (
 	Restart                       // it has no owner, and starts again on the node that had its state
 	Split                         // a reshard creates it on the node of its parent
 	Edit                          // its name has been deleted or paused, or has new data or a new rule
-	numCauses
+	NumCauses                     // is no cause
 )
 
 // String returns the name that an operator sees.
@@ -113,7 +113,7 @@ type sourceRule struct {
 // sourceRules is the table of all sources. It decides whether a shard moves now, and SourceOf reads it backwards.
 var sourceRules = newSourceRules()
 
-func newSourceRules() [numCauses]sourceRule {
+func newSourceRules() [NumCauses]sourceRule {
 	type causes = []protocol.Cause
 	var (
 		health, drain     = causes{protocol.CauseHealth}, causes{protocol.CauseDrain}

@@ -57,8 +57,9 @@ const (
 func (l *refusalLog) showRefused(in *pluginapi.Snapshot) {
 	v, pins := l.view, len(in.Pinned)
 	for i, r := range l.last { // unordered: sorted below
-		lasts := r.reason == suspected && v.isSuspect(i) ||
-			r.reason == failedThere && slices.Contains(v.Fleet.FailedLatelyOn(v.Now(), i), r.target)
+		isSuspect := r.reason == suspected && v.isSuspect(i)
+		hasFailed := r.reason == failedThere && slices.Contains(v.Fleet.FailedLatelyOn(v.Now(), i), r.target)
+		lasts := isSuspect || hasFailed || v.Fleet.Quarantined(i)
 		if lasts && r.cause == Rebalance && r.epoch == v.Epoch(i) && v.Owner(i) != 0 && v.RequestedPin(i) == "" &&
 			v.Now().Sub(r.at) < refusalLasts {
 			in.Pinned = append(in.Pinned, pluginapi.Pin{Shard: i, Node: in.OwnerOf(i)})
