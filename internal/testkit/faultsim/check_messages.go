@@ -569,6 +569,10 @@ func (c *reasons) unreasonable(a Applied, ch Change) string {
 		if ch.After.State != protocol.Fenced || !slices.ContainsFunc(a.Changes, Change.aborts) {
 			return "no switch was undone"
 		}
+	case protocol.KindRestore: // its shards need new epochs
+		if e.Restore.Stage != protocol.RestoreOpening || ch.After.State != protocol.Fenced {
+			return "a restore only fences shards, when it opens them"
+		}
 	default:
 		return "entries of this kind move nothing"
 	}

@@ -94,13 +94,10 @@ func faultKinds() []faultKind {
 			w.ask(coordinator.Pause{On: true}, nil)
 			w.soon(w.upTo(2*time.Second), func() { w.ask(coordinator.Pause{}, nil) })
 		}},
-		{"swap", 6, false, func(w *world) {
-			s := w.anySpec()
-			w.change(s, true, coordinator.SwapStrategy{Type: w.anyType(), Spec: s, Cause: protocol.CauseOperator})
-		}},
+		{"swap", 6, false, func(w *world) { w.swapAny(protocol.CauseOperator) }},
 		{"shadow", 7, false, func(w *world) {
-			s := w.anySpec()
-			w.change(s, true, coordinator.SetShadow{Type: w.anyType(), Spec: s})
+			t, s := w.anyChange()
+			w.change(s, true, coordinator.SetShadow{Type: t, Spec: s})
 		}},
 		{"end of a shadow", 1, false, func(w *world) { w.ask(coordinator.SetShadow{Type: w.anyType()}, nil) }},
 		{"promote", 8, false, func(w *world) { w.promote(w.anyType()) }},
@@ -133,7 +130,8 @@ func (w *world) plan() {
 		if k.fault {
 			faults++
 		}
-		if w.opts.steady && (k.fault || k.name == "forget") {
+		disturbs := k.fault || k.name == "forget"
+		if (w.opts.steady && disturbs) || w.omits(featureOfFault[k.name]) {
 			continue
 		}
 		at := int64(faultsFrom) + w.rng.Int64N(int64(faultsTill-faultsFrom))

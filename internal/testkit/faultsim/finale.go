@@ -35,6 +35,10 @@ func (w *world) heal() {
 	w.schedule(w.now+int64(1600*time.Millisecond), nil, w.serfSettles) // when no late hint is on its way any more
 	ends := w.now + int64(w.bound())
 	w.tidy(ends)
+	if w.opts.mixed != 0 {
+		w.schedule(ends, nil, w.endMixed)
+		return
+	}
 	finale := func() {
 		w.probeAll("I15", nil)
 		w.inOrder(
@@ -80,7 +84,9 @@ func (w *world) tidy(ends int64) {
 		}
 		for _, t := range w.types {
 			for _, pin := range s.Pins(t.name) {
-				w.ask(coordinator.PinShard{Type: t.name, Shard: pin.Shard}, nil)
+				if w.opts.mixed == 0 { // I48 must hold with them
+					w.ask(coordinator.PinShard{Type: t.name, Shard: pin.Shard}, nil)
+				}
 			}
 		}
 	}

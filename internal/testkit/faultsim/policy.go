@@ -1,6 +1,7 @@
 package faultsim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/droverhq/drover/internal/placement/coordinator"
@@ -16,18 +17,55 @@ import (
 // both types, is always permitted, so that every shard can have an owner in the end. The policy "limited" has a
 // hard limit instead, which I42 judges.
 
-// limitedTo is how many shards of a type that policy allows on a node other than n0.
-const limitedTo = 2
+// policyTerms are the true terms of a policy. Both its module and the checks derive from them.
+type policyTerms struct {
+	rules  []policyRule
+	shards int    // the hard limit on the number of a member's shards, or 0
+	size   int    // the hard limit on the sum of their sizes, or 0
+	exempt string // the name of a node without limits
+}
 
-// requirement says whether a policy permits a shard on a node.
-type requirement func(shard uint32, name, region string) bool
+// policyRule is one entry of a Require.
+type policyRule struct {
+	selects func(shard uint32) bool
+	permits func(name, region string) bool
+}
 
-// requirements are those of the policies, by name. That of "strict" implies that of "regional".
-var requirements = map[string]requirement{
-	"regional": func(shard uint32, _, region string) bool { return shard%3 == 2 || region == "eu" },
-	"strict": func(shard uint32, name, region string) bool {
-		return (shard%3 == 2 || region == "eu") && (shard%2 == 1 || name != "n1")
-	},
+// policyRules are the rules of all policies. A stricter policy has more of them, from the first on.
+var policyRules = []policyRule{
+	{func(shard uint32) bool { return shard%3 != 2 }, func(_, region string) bool { return region == "eu" }},
+	{func(shard uint32) bool { return shard%2 == 0 }, func(name, _ string) bool { return name != "n1" }},
+}
+
+// termsByName has all policies.
+var termsByName = func() map[string]policyTerms {
+	all := mixedPolicies()
+	all["regional"] = policyTerms{rules: policyRules[:1]}
+	all["strict"] = policyTerms{rules: policyRules}
+	all["limited"] = policyTerms{shards: 2, exempt: "n0"}
+	return all
+}()
+
+// termsInForce returns the terms of a type's active strategy. They are zero unless it is a policy.
+func termsInForce(t *metadata.Type) policyTerms {
+	return termsByName[policyNamed(t.StrategySpec().Digest)]
+}
+
+// permits reports whether the Require permits a shard on a member.
+func (p policyTerms) permits(shard uint32, name sharding.NodeID, info *protocol.NodeInfo) bool {
+	return !slices.ContainsFunc(p.rules, func(r policyRule) bool {
+		return r.selects(shard) && !r.permits(string(name), info.Tags["region"])
+	})
+}
+
+// allowsCount reports whether a member may have so many shards.
+func (p policyTerms) allowsCount(name sharding.NodeID, shards int) bool {
+	return p.shards == 0 || string(name) == p.exempt || shards <= p.shards
+}
+
+// allowsSize reports whether a member may have shards of that total size.
+func (p policyTerms) allowsSize(name sharding.NodeID, size int) bool {
+	return p.size == 0 || string(name) == p.exempt || size <= p.size
 }
 
 // policyNamed returns the name of the policy in a module, or "".
@@ -44,7 +82,12 @@ func addPolicy(name string, strategy pluginapi.Strategy) {
 	}
 }
 
-func (w *world) anyPolicy() string { return []string{"regional", "strict", "limited"}[w.rng.IntN(3)] }
+func (w *world) anyPolicy(t sharding.TypeName) string {
+	if w.opts.mixed != 0 {
+		return w.anyMixedPolicy(t)
+	}
+	return []string{"regional", "strict", "limited"}[w.rng.IntN(3)]
+}
 
 func (w *world) planPolicies() {
 	other := func() *node { return w.nodes[1+w.rng.IntN(len(w.nodes)-1)] }
@@ -62,13 +105,12 @@ func (w *world) planPolicies() {
 		n.untagged = !n.untagged
 		w.crashFor(n, w.upTo(time.Second))
 	})
-	at(4, "swap to a module that fails for a while", func() {
-		s := w.anySpec()
-		w.change(s, true, coordinator.SwapStrategy{Type: w.anyType(), Spec: s, Cause: protocol.CauseSwap})
+	at(w.onlyWith(featureSwaps, 4), "swap to a module that fails for a while", func() {
+		w.swapAny(protocol.CauseSwap)
 		w.strategy.failing = true
 		w.soon(w.upTo(3*time.Second), func() { w.strategy.failing = false })
 	})
-	at(8, "pin", func() { w.pinFor(w.anyShard(), w.anyNode(), w.upTo(5*time.Second)) })
+	at(w.onlyWith(featurePins, 8), "pin", func() { w.pinFor(w.anyShard(), w.anyNode(), w.upTo(5*time.Second)) })
 }
 
 // termsOf evaluates the terms of a module that is ready. Now and then that fails.
@@ -110,36 +152,35 @@ func (w *world) judgePolicies(s *metadata.State, a Applied) {
 		}
 	}
 	for _, ch := range a.Changes {
-		name := policyNamed(s.Type(ch.Key.Type).StrategySpec().Digest)
-		if name == "limited" {
-			w.judgeLimit(s, a, ch)
-		}
-		permits := requirements[name]
-		if permits == nil {
-			continue
-		}
-		to := chosenOwner(s, a.Entry, ch)
-		_, reg := s.Registered(to)
-		if reg != nil && !permits(uint32(ch.Key.Shard), string(to.Node), reg.Info.Tags["region"]) {
-			w.fail("I41", "entry %d (%s) gives %v to %v, which its policy forbids", a.Index, a.Entry.Kind, ch.Key, to)
-		}
+		w.judgeTerms(s, a, ch)
 	}
 }
 
-// judgeLimit counts the shards that a chosen owner has, or is getting.
-func (w *world) judgeLimit(s *metadata.State, a Applied, ch Change) {
-	t, to, held := s.Type(ch.Key.Type), chosenOwner(s, a.Entry, ch), 0
-	if to.IsZero() || to.Node == "n0" {
+// judgeTerms checks the owner that an entry has chosen for a shard against the policy's Require and limit on shards.
+func (w *world) judgeTerms(s *metadata.State, a Applied, ch Change) {
+	t, to := s.Type(ch.Key.Type), chosenOwner(s, a.Entry, ch)
+	_, reg := s.Registered(to)
+	if reg == nil {
 		return
 	}
-	for i := range t.NumShards() {
-		if s.MemberAt(t.Owner(i)) == to || s.MemberAt(t.Target(i)) == to {
-			held++
-		}
+	terms, held := termsInForce(t), len(shardsFor(s, t, to))
+	if !terms.permits(uint32(ch.Key.Shard), to.Node, &reg.Info) {
+		w.fail("I41", "entry %d (%s) gives %v to %v, which its policy forbids", a.Index, a.Entry.Kind, ch.Key, to)
 	}
-	if held > limitedTo {
+	if !terms.allowsCount(to.Node, held) {
 		w.fail("I42", "entry %d (%s) gives %v to %v, which then has %d shards", a.Index, a.Entry.Kind, ch.Key, to, held)
 	}
+	w.noteGrant(s, t, uint32(ch.Key.Shard), to)
+}
+
+// shardsFor returns the shards that a member has, or is getting.
+func shardsFor(s *metadata.State, t *metadata.Type, who sharding.Member) (shards []uint32) {
+	for i := range t.NumShards() {
+		if s.MemberAt(t.Owner(i)) == who || s.MemberAt(t.Target(i)) == who {
+			shards = append(shards, i)
+		}
+	}
+	return shards
 }
 
 // chosenOwner returns the member for which an entry has decided, or zero if the shard only follows its state or

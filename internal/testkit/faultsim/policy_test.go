@@ -12,44 +12,66 @@ import (
 
 var simPolicy = flag.Bool("sim.policy", false, "with sim.seed: with policies that have a Require")
 
-type regionalPolicy struct{}
+// statedPolicy states the terms that its configuration names.
+type statedPolicy struct{}
 
-func (regionalPolicy) Policy(*policy.Config) policy.Policy {
-	return policy.Policy{Require: []policy.Rule{{
-		Shards: func(shard uint32) bool { return shard%3 != 2 },
-		Nodes: func(n *pluginapi.Node) bool {
+func (statedPolicy) Policy(c *policy.Config) (p policy.Policy) {
+	terms := termsByName[c.String("terms", "", "")]
+	for _, r := range terms.rules {
+		p.Require = append(p.Require, policy.Rule{Shards: r.selects, Nodes: func(n *pluginapi.Node) bool {
 			region, _ := n.Tag("region")
-			return region == "eu"
-		},
-	}}}
-}
-
-type strictPolicy struct{}
-
-func (strictPolicy) Policy(c *policy.Config) policy.Policy {
-	p := regionalPolicy{}.Policy(c)
-	p.Require = append(p.Require, policy.Rule{
-		Shards: func(shard uint32) bool { return shard%2 == 0 },
-		Nodes:  func(n *pluginapi.Node) bool { return n.Name != "n1" },
-	})
+			return r.permits(n.Name, region)
+		}})
+	}
+	addLimit := func(of string, most int) {
+		p.Limit = append(p.Limit, policy.Limit{Of: of, Hard: true, Most: func(n *pluginapi.Node) uint64 {
+			if n.Name == terms.exempt {
+				return math.MaxUint64
+			}
+			return uint64(most)
+		}})
+	}
+	if terms.shards > 0 {
+		addLimit(policy.Shards, terms.shards)
+	}
+	if terms.size > 0 {
+		addLimit(sizeMetric, terms.size)
+	}
 	return p
 }
 
-type limitedPolicy struct{}
+// policyModule is statedPolicy with a configuration built in.
+type policyModule struct {
+	strategy policy.Strategy[statedPolicy]
+	config   pluginapi.Config
+}
 
-func (limitedPolicy) Policy(*policy.Config) policy.Policy {
-	return policy.Policy{Limit: []policy.Limit{{Of: policy.Shards, Hard: true, Most: func(n *pluginapi.Node) uint64 {
-		if n.Name == "n0" {
-			return math.MaxUint64
-		}
-		return limitedTo
-	}}}}
+func (m policyModule) configured(in *pluginapi.Snapshot) *pluginapi.Snapshot {
+	out := *in
+	out.Config = m.config
+	return &out
+}
+
+func (m policyModule) Allocate(in *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
+	return m.strategy.Allocate(m.configured(in), shards)
+}
+
+func (m policyModule) Rebalance(in *pluginapi.Snapshot) (pluginapi.Plan, error) {
+	return m.strategy.Rebalance(m.configured(in))
+}
+
+func (m policyModule) Terms(in *pluginapi.Snapshot) (pluginapi.Terms, error) {
+	return m.strategy.Terms(m.configured(in))
 }
 
 func init() {
-	addPolicy("limited", policy.Strategy[limitedPolicy]{})
-	addPolicy("regional", policy.Strategy[regionalPolicy]{})
-	addPolicy("strict", policy.Strategy[strictPolicy]{})
+	for name := range termsByName { // unordered: each is added alone
+		config, err := pluginapi.NewConfig(map[string]any{"terms": name})
+		if err != nil {
+			panic(err)
+		}
+		addPolicy(name, policyModule{config: config})
+	}
 }
 
 // withPolicy runs types in memory or a database in half of the seeds, and else embedded storage, partly with standbys.

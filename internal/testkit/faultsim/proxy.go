@@ -253,7 +253,7 @@ func (x *hostProxy) disturbWait(ask *protocol.AskIdle) {
 	case 7:
 		w.moveShard(k, n, nil)
 	case 8:
-		s := w.anySpec()
+		s := w.anySpec(w.types[0].name)
 		w.change(s, true, coordinator.SwapStrategy{Type: t.name, Spec: s, Cause: protocol.CauseOperator})
 	case 9:
 		if t.shards < t.most {

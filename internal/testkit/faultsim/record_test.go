@@ -4,18 +4,22 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
+	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -55,11 +59,38 @@ func recordedRun(seed uint64) (string, Options) {
 	return "-sim.workers", withWorkers(seed)
 }
 
-// recordRun does a run, and returns the number of its commands and their digest.
-func recordRun(o Options) (Result, string) {
+func anyCommand(any) bool { return true }
+
+// isDecision reports whether a command is a coordinator's proposal or its call of a strategy.
+func isDecision(command any) bool {
+	switch command.(type) {
+	case coordinator.Propose, coordinator.AskStrategy, coordinator.AskTerms:
+		return true
+	}
+	return false
+}
+
+// printDecisions has a run write each decision in full, on a line of its own.
+func printDecisions(t *testing.T, o *Options, to io.Writer) {
+	o.record = func(at int64, by sharding.Member, _ string, c any) {
+		if !isDecision(c) {
+			return
+		}
+		text, err := json.Marshal(c)
+		require.NoError(t, err)
+		_, err = fmt.Fprintf(to, "%v %v %s %s\n", time.Duration(at), by, reflect.TypeOf(c).Name(), text)
+		require.NoError(t, err)
+	}
+}
+
+// recordRun does a run, and returns the number of the selected commands and their digest.
+func recordRun(o Options, selects func(command any) bool) (Result, string) {
 	digest, commands := sha256.New(), 0
 	var b []byte
 	o.record = func(at int64, by sharding.Member, machine string, c any) {
+		if !selects(c) {
+			return
+		}
 		commands++
 		b = binary.AppendVarint(b[:0], at)
 		b = append(append(b, by.Incarnation[:]...), machine...)
@@ -124,7 +155,7 @@ func TestRecordCommands(t *testing.T) {
 	lines := make([]string, *simSeeds)
 	parallel(len(lines), func(i int) bool {
 		kind, o := recordedRun(*simFrom + uint64(i))
-		r, digest := recordRun(o)
+		r, digest := recordRun(o, anyCommand)
 		if r.Violation != nil {
 			t.Errorf("seed %d %s: %v", o.Seed, kind, r.Violation)
 		}
@@ -143,9 +174,9 @@ func TestDirectCallsEqualStep(t *testing.T) {
 	runs := []Options{{Seed: 1}, {Seed: 3}, resharding(7)}
 	parallel(len(runs), func(i int) bool {
 		o := runs[i]
-		_, one := recordRun(o)
+		_, one := recordRun(o, anyCommand)
 		o.otherEntry = true
-		_, other := recordRun(o)
+		_, other := recordRun(o, anyCommand)
 		return assert.Equal(t, one, other, "seed %d", o.Seed)
 	})
 }

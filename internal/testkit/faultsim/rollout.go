@@ -125,11 +125,25 @@ func (w *world) whenReady(p *process, d [32]byte, patience time.Duration, do fun
 
 func (w *world) anyType() sharding.TypeName { return w.types[w.rng.IntN(len(w.types))].name }
 
+// anyChange returns a type and a new strategy for it.
+func (w *world) anyChange() (sharding.TypeName, protocol.StrategySpec) {
+	if w.opts.mixed != 0 && w.opts.workers && w.rng.IntN(2) == 0 {
+		return workerType, w.anySpec(workerType)
+	}
+	s := w.anySpec(w.types[0].name) // both types of entities have the same choice
+	return w.anyType(), s
+}
+
+func (w *world) swapAny(cause protocol.Cause) {
+	t, s := w.anyChange()
+	w.change(s, true, coordinator.SwapStrategy{Type: t, Spec: s, Cause: cause})
+}
+
 // anySpec is a strategy as an operator would set it, in most cases of a module that no node has.
-func (w *world) anySpec() protocol.StrategySpec {
+func (w *world) anySpec(t sharding.TypeName) protocol.StrategySpec {
 	policy := append([]string{"broken"}, strategyNames...)[w.rng.IntN(1+len(strategyNames))]
 	if w.opts.policy && w.rng.IntN(3) > 0 {
-		policy = w.anyPolicy()
+		policy = w.anyPolicy(t)
 	}
 	return w.spec(moduleName(policy, w.rng.IntN(variants)))
 }
@@ -142,7 +156,7 @@ func (w *world) promote(t sharding.TypeName) {
 			return
 		}
 	}
-	s := w.anySpec()
+	s := w.anySpec(t)
 	w.change(s, true, coordinator.SetShadow{Type: t, Spec: s})
 }
 

@@ -108,9 +108,13 @@ func report(o Options, r Result) string {
 	if o.names || o.prepare {
 		keep = " -sim.names"
 	}
-	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./internal/testkit/faultsim -run TestSeeds -sim.seed=%d%s "+
+	test := "TestSeeds"
+	if o.mixed != 0 {
+		test = "TestMixed$"
+	}
+	return fmt.Sprintf("seed %d: %v%s\nreplay: go test ./internal/testkit/faultsim -run %s -sim.seed=%d%s "+
 		"-sim.trace\n%s",
-		r.Seed, r.Violation, repeat, r.Seed, keep, end)
+		r.Seed, r.Violation, repeat, test, r.Seed, keep, end)
 }
 
 // TestTenSeeds is the simulation's part of `go test -short`. Its seeds follow the 100 that other tests run by default.

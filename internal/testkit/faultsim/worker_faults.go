@@ -36,9 +36,10 @@ func (w *world) useWorkers() {
 		settings: protocol.WorkerSettings{
 			Lease: lease, Timeout: 1000 + w.rng.Int64N(1000), KeepFor: []int64{0, 0, 1000}[w.rng.IntN(3)],
 			MaxShards: []uint32{5, 100}[w.rng.IntN(2)], StartEvery: []int64{0, 0, 50_000}[w.rng.IntN(3)],
-			Metrics: []string{"level"},
+			Metrics: []string{sizeMetric},
 		},
-		answers: map[uint64]func(coordinator.WorkersAnswered){}, lastHold: map[uint32]hold{},
+		strategy: w.types[0].strategy,
+		answers:  map[uint64]func(coordinator.WorkersAnswered){}, lastHold: map[uint32]hold{},
 	}
 	if w.opts.names {
 		w.workers.settings.MaxNames = simNames
@@ -76,6 +77,12 @@ func (k *worker) kill() {
 	k.w.workers.all = slices.DeleteFunc(k.w.workers.all, func(other *worker) bool { return other == k })
 }
 
+// These kinds of disturbWorkers belong to features.
+const (
+	faultPin    = 18
+	faultDeadly = 24
+)
+
 // disturbWorkers causes one fault, or one request of an operator.
 func (w *world) disturbWorkers() {
 	x := &w.workers
@@ -85,6 +92,9 @@ func (w *world) disturbWorkers() {
 	k, lasts := x.all[w.rng.IntN(len(x.all))], w.upTo(2*w.workerLease())
 	until, shard := w.now+int64(lasts), sharding.ShardID(w.rng.IntN(8))
 	kind := w.rng.IntN(29)
+	if w.omits(featureOfWorkerFault[kind]) {
+		return
+	}
 	w.logf("FAULT", nil, "kind %d of worker %v, for %v", kind, k.member, lasts)
 	switch kind {
 	case 0:
@@ -114,7 +124,7 @@ func (w *world) disturbWorkers() {
 	case 17:
 		k.post(0, holder.HealthChecked{Unhealthy: "simulated"})
 		k.post(lasts, holder.HealthChecked{})
-	case 18:
+	case faultPin:
 		name := w.nameOf(uint32(shard))
 		w.ask(coordinator.PinShard{Type: workerType, Shard: shard, Node: k.member.Node, Name: name}, nil)
 		w.soon(lasts, func() { w.ask(coordinator.PinShard{Type: workerType, Shard: shard, Name: name}, nil) })
@@ -139,7 +149,7 @@ func (w *world) disturbWorkers() {
 		if w.now+int64(5*time.Second) < int64(faultsTill) {
 			w.isolate(w.leaderNode(), 5*time.Second, true, true)
 		}
-	case 24:
+	case faultDeadly:
 		w.poison(uint32(shard), min(until+int64(2*lasts), int64(faultsTill)))
 	case 25:
 		w.failAllChecks(outageSpread + lasts)
@@ -153,7 +163,7 @@ func (w *world) disturbWorkers() {
 }
 
 // followWorkers takes the owners from the first server that has applied an entry.
-func (w *world) followWorkers(s *metadata.State) {
+func (w *world) followWorkers(s *metadata.State, a Applied) {
 	x := &w.workers
 	before := x.owners
 	x.owners = s.Shards(workerType)
@@ -165,6 +175,9 @@ func (w *world) followWorkers(s *metadata.State) {
 		owned[r.Owner]++
 		if !r.Owner.IsZero() && owned[r.Owner] > int(x.settings.MaxShards) {
 			w.fail("max_shards", "%v has %d shards", r.Owner, owned[r.Owner])
+		}
+		if w.opts.mixed != 0 && len(before) == len(x.owners) {
+			w.judgeWorkerGrant(s, a, Change{Key: ShardKey{workerType, r.Shard}, Before: before[i], After: r})
 		}
 		if len(before) != len(x.owners) || before[i].State == r.State {
 			continue
@@ -181,6 +194,28 @@ func (w *world) followWorkers(s *metadata.State) {
 	w.followNames(s)
 	w.judgeHolds()
 }
+
+// judgeWorkerGrant checks the worker that an entry has chosen against the rules of the type, name and policy, and
+// against the limits on shards.
+func (w *world) judgeWorkerGrant(s *metadata.State, a Applied, ch Change) {
+	t, to := s.Type(workerType), chosenOwner(s, a.Entry, ch)
+	if to.IsZero() {
+		return
+	}
+	w.judgeTerms(s, a, ch)
+	zone, name := t.NodeOf(to).Zone, t.Item(uint32(ch.Key.Shard))
+	switch held := len(shardsFor(s, t, to)); {
+	case !zonePermitted(s.Rules(workerType).Require, zone):
+		w.fail("I33", "entry %d (%s) gives %v to %v, which its type forbids", a.Index, a.Entry.Kind, ch.Key, to)
+	case name != nil && !zonePermitted(name.Require, zone):
+		w.fail("I46", "entry %d (%s) gives %v to %v, which its name forbids", a.Index, a.Entry.Kind, ch.Key, to)
+	case held > int(w.workers.settings.MaxShards):
+		w.fail("max_shards", "entry %d (%s) gives %v to %v, which then has %d", a.Index, a.Entry.Kind, ch.Key, to, held)
+	}
+}
+
+// zonePermitted evaluates a rule of the worker type or of a name. The simulation's rules name one zone, or are empty.
+func zonePermitted(rule, zone string) bool { return rule == "" || rule == "zone="+zone }
 
 // judgeHolds checks I38. A hold begins only in a step of its worker, and an owner changes only by an entry.
 func (w *world) judgeHolds() {
@@ -223,7 +258,7 @@ func (w *world) judgeStart(k *worker, c holder.Start) {
 // awaitsWorkers checks I40, and reports whether the run has to go on for it.
 func (w *world) awaitsWorkers() bool {
 	x := &w.workers
-	if !w.opts.workers {
+	if !w.opts.workers || w.opts.mixed != 0 { // that has I48 instead
 		return false
 	}
 	if x.last.began {

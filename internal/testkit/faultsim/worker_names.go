@@ -102,7 +102,7 @@ func (w *world) followNames(s *metadata.State) {
 			w.fail("I46", "%v runs %+v", r.Owner, it)
 		case first.Name == it.Name && string(first.Data) != string(it.Data):
 			w.fail("I46", "%v runs %s with the data %s, and not %s", r.Owner, it.Name, first.Data, it.Data)
-		case it.Require != "" && it.Require != "zone="+zone:
+		case !zonePermitted(it.Require, zone):
 			w.fail("I46", "%v in zone %s runs %+v", r.Owner, zone, it)
 		}
 	}

@@ -21,8 +21,20 @@ import (
 
 const workerType sharding.TypeName = "poller"
 
+// sizeMetric is the metric in which workers report the sizes of their shards.
+const sizeMetric = "level"
+
+// sizeOf returns the true size of a worker's shard.
+func (w *world) sizeOf(shard uint32) int {
+	if w.opts.mixed == 0 {
+		return int(shard)
+	}
+	return w.mix.sizes[int(shard)%len(w.mix.sizes)]
+}
+
 type worldWorkers struct {
 	settings protocol.WorkerSettings
+	strategy string    // in the nodes' files
 	all      []*worker // that are running
 	started  int       // processes, ever
 	answers  map[uint64]func(coordinator.WorkersAnswered)
@@ -63,7 +75,7 @@ type worker struct {
 // fileWorkers returns the region of the worker type in every node's file.
 func (w *world) fileWorkers() protocol.RegionInfo {
 	return protocol.RegionInfo{
-		Type: workerType, NumShards: 8, Strategy: w.spec(w.types[0].strategy), Workers: new(w.workers.settings),
+		Type: workerType, NumShards: 8, Strategy: w.spec(w.workers.strategy), Workers: new(w.workers.settings),
 	}
 }
 
@@ -72,6 +84,9 @@ func (w *world) startWorker(name sharding.NodeID) {
 	x.started++
 	identity := workerapi.Call{
 		Name: string(name), ID: fmt.Sprintf("process-%08d", x.started), Zone: []string{"a", "b"}[w.rng.IntN(2)],
+	}
+	if w.opts.mixed != 0 && w.rng.IntN(3) > 0 {
+		identity.Tags = map[string]string{"region": "eu"}
 	}
 	k := &worker{
 		w: w, member: identity.Member(workerType), alive: true, shards: map[workerapi.Grant]bool{},
@@ -181,6 +196,7 @@ func (k *worker) promote(g workerapi.Grant, work time.Duration) {
 	c.Grant, k.shards[g] = g, false
 	k.w.judgeStart(k, holder.Start(c))
 	k.w.workers.counts.prepared++
+	k.w.noteFeature(workerType, featurePrepare)
 	if ending {
 		k.end(0, g, errStart)
 	} else {
@@ -211,9 +227,9 @@ func (w *world) workerLease() time.Duration {
 // call sends a call to a node. Sometimes that relays it again later, as after a timeout.
 func (k *worker) call(c holder.Send) {
 	w, p := k.w, k.w.nodes[c.Node].proc
-	c.Call.Load = map[string][]float64{"level": make([]float64, len(c.Running))}
+	c.Call.Load = map[string][]float64{sizeMetric: make([]float64, len(c.Running))}
 	for i, g := range c.Running {
-		c.Call.Load["level"][i] = float64(g.Shard())
+		c.Call.Load[sizeMetric][i] = float64(w.sizeOf(g.Shard()))
 	}
 	if err := c.Call.Validate(); err != nil {
 		w.fail("workers", "%v makes an invalid call: %v", k.member, err)

@@ -83,6 +83,8 @@ type Options struct {
 	workers        bool
 	names, prepare bool // that type is named; its workers prepare shards
 	holder         holder.Mutations
+	// mixed, if not zero, is the set of features that the run combines: see mixed.go.
+	mixed features
 	// otherEntry swaps Step and the direct calls of regions: see direct.go.
 	otherEntry bool
 	// record is given every command of every state machine: see record_test.go.
@@ -113,6 +115,7 @@ type Result struct {
 	failovers      int // releases before the long lease had expired
 	proxies        proxyCounts
 	workers        workerCounts
+	occurred       map[sharding.TypeName]features // those of Options.mixed that had an effect on each type
 }
 
 // Violation is an invariant that did not hold.
@@ -184,6 +187,7 @@ type world struct {
 	proxies  worldProxies
 	workers  worldWorkers
 	names    worldNames
+	mix      worldMix
 	probing  bool          // every message writes, and a refusal is a failure
 	probes   int           // open
 	askFor   time.Duration // longest deadline of the clients' asks
@@ -240,6 +244,9 @@ func Run(o Options) Result {
 }
 
 func newWorld(o Options) *world {
+	if o.mixed != 0 {
+		o = o.withFeatures()
+	}
 	o.health = o.health || o.lasting || o.outage || o.failover
 	o.Replicate = o.Replicate || o.health
 	o.Copy = o.Copy || o.Replicate
@@ -287,7 +294,7 @@ func newWorld(o Options) *world {
 		t.place = []string{"on_demand", "on_demand", "eager"}[w.rng.IntN(3)]
 		t.strategy = strategyNames[w.rng.IntN(len(strategyNames))]
 		if w.opts.policy && w.rng.IntN(4) > 0 {
-			t.strategy = w.anyPolicy()
+			t.strategy = w.anyPolicy(t.name)
 		}
 		for n := range []int{16, 7}[i] {
 			t.entities = append(t.entities, fmt.Sprintf("%s-%d", t.name, n))
@@ -307,6 +314,9 @@ func newWorld(o Options) *world {
 	}
 	if o.workers {
 		w.useWorkers()
+	}
+	if o.mixed != 0 {
+		w.useFeatures()
 	}
 	for _, t := range w.types {
 		t.layout = layout.NewLayout(t.shards, t.shards, t.separator, nil)
@@ -405,6 +415,9 @@ func (w *world) setUp() {
 	}
 	if w.opts.workers {
 		w.planWorkers()
+	}
+	if w.opts.mixed != 0 {
+		w.planFeatures()
 	}
 	if w.opts.Upgrade {
 		w.planUpgrade()
@@ -576,7 +589,10 @@ func (p *process) applyEntry(index, term uint64, e *protocol.Entry, more bool) {
 		p.runMachine(coordinator.Committed{Index: index, Term: term, Entry: w.overLog(e), More: more})
 		p.versionApplied()
 		if first && w.opts.workers {
-			w.followWorkers(p.machine.State())
+			w.followWorkers(p.machine.State(), Applied{Index: index, Entry: e})
+		}
+		if first && w.opts.mixed != 0 {
+			w.followFeatures(p.machine.State(), e)
 		}
 		if judged {
 			fact.Changes = w.changes(p.machine.State())
