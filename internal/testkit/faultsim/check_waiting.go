@@ -76,12 +76,13 @@ func (w *world) isAnyShardDue(waited time.Duration) (due bool) {
 			}
 		}
 	}
-	for _, t := range waiting {
-		if !due {
-			w.noteFeature(t, featureWaiting)
-		}
+	if due {
+		return true
 	}
-	return due
+	for _, t := range waiting {
+		w.noteFeature(t, featureWaiting)
+	}
+	return false
 }
 
 func settleBound(t *metadata.Type) time.Duration {

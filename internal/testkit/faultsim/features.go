@@ -26,12 +26,13 @@ const (
 	featureMaxShards                       // a worker reaches worker.max_shards
 	featurePrepare                         // a worker starts a shard that it has prepared
 	featureKeepFor                         // a shard waits for the worker that has left
-	featureDeadly                          // a shard kills a worker
+	featureDeadly                          // a shard is in quarantine, because it has killed workers
 	featureWaiting                         // a shard rightly waits after the faults; every mixed run may have this
 
 	policyFeatures = featureRequire | featureCountLimit | featureSizeLimit
 	// workerFeatures apply only to the worker type, which cannot be co-located.
-	workerFeatures = featureSizeLimit | featureNames | featureMaxShards | featurePrepare | featureKeepFor | featureDeadly
+	workerFeatures = featureSizeLimit | featureNames | featureMaxShards | featurePrepare | featureKeepFor |
+		featureDeadly
 )
 
 // featureLabels are in the order of the bits.
@@ -116,8 +117,12 @@ func (w *world) followFeatures(s *metadata.State, e *protocol.Entry) {
 		w.noteFeature(pin.Type, featurePins)
 	}
 	for _, r := range w.workers.owners {
-		if s.Type(workerType).IsKept(uint32(r.Shard)) {
+		t, i := s.Type(workerType), uint32(r.Shard)
+		if t.IsKept(i) {
 			w.noteFeature(workerType, featureKeepFor)
+		}
+		if t.Reason(i) == metadata.ReasonQuarantined {
+			w.noteFeature(workerType, featureDeadly)
 		}
 	}
 }

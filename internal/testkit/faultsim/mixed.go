@@ -13,11 +13,12 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// A mixed run combines a random set of features (features.go), mostly with too little capacity. It turns on the options
-// that have those features, so their faults and checks are the usual ones. Only its end differs, because some shards
-// rightly have no owner:
+// A mixed run combines a random set of features (features.go), mostly with too little capacity. It turns on the
+// options that have those features, so their faults and checks are the usual ones. Only its end differs, because some
+// shards rightly have no owner:
 //
-//  1. The faults end. Policies, rules and pins stay, and no shard may wait that a member could take (I48).
+//  1. The faults end, last of all a deadly shard. Policies, rules and pins stay, and no shard may wait that a member
+//     could take (I48).
 //  2. The operator lifts all policies and pins. I48 must hold again, and now gives each shard of entities an owner.
 //  3. The run closes with the usual checks.
 
@@ -27,6 +28,13 @@ type worldMix struct {
 	restore worldRestore
 	lifted  bool // step 2 has begun
 }
+
+const (
+	// deadlyFor is the longest that a shard kills workers after the other faults.
+	deadlyFor = 25 * time.Second
+	// extraWorkers run meanwhile.
+	extraWorkers = 6
+)
 
 // The hard limits of the policies. There are 3 to 12 shards for 4 to 8 nodes, and 8 to 20 for 3 or 4 workers.
 var (
@@ -97,7 +105,8 @@ func (w *world) anyMixedPolicy(t sharding.TypeName) string {
 func (w *world) useFeatures() {
 	f, x := w.opts.mixed, &w.workers
 	w.result.occurred = map[sharding.TypeName]features{}
-	w.clientPause *= 5 // messages cost most of a run's time, and matter little to placement
+	w.clientPause *= 5  // messages are costly, and matter little to placement
+	w.digestEvery *= 16 // likewise snapshots
 	if !w.opts.workers {
 		return
 	}
@@ -148,7 +157,8 @@ func (w *world) pinToAnyWorker(restored bool) {
 	}
 	shard, k := w.rng.Uint32N(8), all[w.rng.IntN(len(all))]
 	w.ask(coordinator.PinShard{
-		Type: workerType, Shard: sharding.ShardID(shard), Name: w.nameOf(shard), Node: k.member.Node, Restored: restored,
+		Type: workerType, Shard: sharding.ShardID(shard), Name: w.nameOf(shard), Node: k.member.Node,
+		Restored: restored,
 	}, nil)
 }
 
@@ -166,11 +176,47 @@ func (w *world) restartAnyWorker() {
 // endMixed runs the three steps.
 func (w *world) endMixed() {
 	w.quiet = true
-	w.onceNoShardWaits(func() {
+	lift := func() {
 		w.logf("FAULT", nil, "the operator lifts all policies and pins")
 		w.mix.lifted = true
 		w.onceLifted(func() { w.onceNoShardWaits(w.rest) })
-	})
+	}
+	w.poisonLast()
+	w.onceHarmless(func() { w.onceNoShardWaits(lift) })
+}
+
+// poisonLast makes a shard that has an owner deadly, in most runs with that feature. Among the other faults, few kill
+// enough workers for a quarantine. It takes a larger fleet too, or the shard would just wait behind sound ones.
+func (w *world) poisonLast() {
+	i := slices.IndexFunc(w.workers.owners, func(r protocol.ShardRecord) bool { return !r.Owner.IsZero() })
+	if i < 0 || w.omits(featureDeadly) || w.rng.IntN(4) == 0 {
+		return
+	}
+	w.workers.extra = extraWorkers
+	for range extraWorkers {
+		w.startWorker(sharding.NodeID(fmt.Sprint("pod-", w.workers.started)))
+	}
+	w.poison(uint32(i), w.now+int64(deadlyFor))
+}
+
+// onceHarmless runs f when no shard is deadly, and the fleet has its size again. A quarantine ends that early.
+func (w *world) onceHarmless(f func()) {
+	x := &w.workers
+	if w.result.occurred[workerType].has(featureDeadly) {
+		x.deadlyUntil = 0
+	}
+	next := func() { w.onceHarmless(f) }
+	switch {
+	case w.now < x.deadlyUntil:
+	case x.extra > 0:
+		for _, k := range x.all[:min(x.extra, len(x.all))] {
+			k.post(0, holder.LeaveRequested{})
+		}
+		x.extra = 0
+	case !slices.ContainsFunc(x.all, func(k *worker) bool { return k.leaving }):
+		next = f
+	}
+	w.schedule(w.now+int64(pollInterval), nil, next)
 }
 
 // onceLifted removes the policies and pins, and then runs f.
@@ -199,7 +245,8 @@ func (w *world) onceLifted(f func()) {
 func liftingRequests(s *metadata.State, plain protocol.StrategySpec) (requests []coordinator.Request) {
 	for _, t := range s.AllTypes() {
 		if policyNamed(t.StrategySpec().Digest) != "" {
-			requests = append(requests, coordinator.SwapStrategy{Type: t.Name(), Spec: plain, Cause: protocol.CauseSwap})
+			swap := coordinator.SwapStrategy{Type: t.Name(), Spec: plain, Cause: protocol.CauseSwap}
+			requests = append(requests, swap)
 		}
 		for _, i := range t.Pinned() {
 			unpin := coordinator.PinShard{Type: t.Name(), Shard: sharding.ShardID(i), Name: t.Record(i).Name}

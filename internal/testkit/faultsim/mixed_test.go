@@ -14,7 +14,7 @@ import (
 var simDecisions = flag.String("sim.decisions", "", "with sim.seed and TestMixed: write each decision to this file")
 
 // coveringSeeds is the number of seeds, from the first on, in which all features must meet.
-const coveringSeeds = 50
+const coveringSeeds = 100
 
 func mixed(seed uint64) Options { return Options{Seed: seed, mixed: drawFeatures(seed)} }
 
@@ -87,6 +87,9 @@ func assertFeaturesMeet(t *testing.T, results []Result) {
 						break
 					}
 				}
+			}
+			if a == b {
+				t.Logf("%v occurs in %d seeds", a, met)
 			}
 			assert.Positive(t, met, "no seed has %v", pair)
 			if met < fewest {

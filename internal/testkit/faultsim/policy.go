@@ -168,7 +168,7 @@ func (w *world) judgeTerms(s *metadata.State, a Applied, ch Change) {
 		w.fail("I41", "entry %d (%s) gives %v to %v, which its policy forbids", a.Index, a.Entry.Kind, ch.Key, to)
 	}
 	if !terms.allowsCount(to.Node, held) {
-		w.fail("I42", "entry %d (%s) gives %v to %v, which then has %d shards", a.Index, a.Entry.Kind, ch.Key, to, held)
+		w.fail("I42", "entry %d (%s) gives %v to %v, which then has %d", a.Index, a.Entry.Kind, ch.Key, to, held)
 	}
 	w.noteGrant(s, t, uint32(ch.Key.Shard), to)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// With featureRestores, an operator takes a restore of all types through the stages that the log knows. That pauses the
-// workers, brings a pin, and has the shards of entities granted anew. No rows are modelled.
+// With featureRestores, an operator takes a restore of all types through the stages that the log knows. That pauses
+// the workers, brings a pin, and has the shards of entities granted anew. No rows are modelled.
 
 // worldRestore is the state of that restore.
 type worldRestore struct {
@@ -24,7 +24,7 @@ func (w *world) beginRestore() {
 	w.advanceRestore()
 }
 
-// advanceRestore asks for the next step, until there is none. A restore that has not begun is given up with the faults.
+// advanceRestore asks for each next step. A restore that has not begun is given up when the faults end.
 func (w *world) advanceRestore() {
 	r := &w.mix.restore
 	if p := w.leaderProc(); p != nil {

@@ -62,7 +62,7 @@ func (w *world) planWorkers() {
 // superviseWorkers replaces the workers that have ended, under old names and new ones.
 func (w *world) superviseWorkers() {
 	x := &w.workers
-	if len(x.all) < leastWorkers+int(w.opts.Seed%2) {
+	if len(x.all) < leastWorkers+int(w.opts.Seed%2)+x.extra {
 		name := sharding.NodeID(fmt.Sprintf("n%d", w.rng.IntN(5))) // those of nodes too
 		if w.rng.IntN(2) == 0 || slices.ContainsFunc(x.all, func(k *worker) bool { return k.member.Node == name }) {
 			name = sharding.NodeID(fmt.Sprintf("pod-%d", x.started))
@@ -204,13 +204,13 @@ func (w *world) judgeWorkerGrant(s *metadata.State, a Applied, ch Change) {
 	}
 	w.judgeTerms(s, a, ch)
 	zone, name := t.NodeOf(to).Zone, t.Item(uint32(ch.Key.Shard))
-	switch held := len(shardsFor(s, t, to)); {
+	switch {
 	case !zonePermitted(s.Rules(workerType).Require, zone):
 		w.fail("I33", "entry %d (%s) gives %v to %v, which its type forbids", a.Index, a.Entry.Kind, ch.Key, to)
 	case name != nil && !zonePermitted(name.Require, zone):
 		w.fail("I46", "entry %d (%s) gives %v to %v, which its name forbids", a.Index, a.Entry.Kind, ch.Key, to)
-	case held > int(w.workers.settings.MaxShards):
-		w.fail("max_shards", "entry %d (%s) gives %v to %v, which then has %d", a.Index, a.Entry.Kind, ch.Key, to, held)
+	case len(shardsFor(s, t, to)) > int(w.workers.settings.MaxShards):
+		w.fail("max_shards", "entry %d (%s) gives %v to %v, which is full", a.Index, a.Entry.Kind, ch.Key, to)
 	}
 }
 
@@ -258,7 +258,7 @@ func (w *world) judgeStart(k *worker, c holder.Start) {
 // awaitsWorkers checks I40, and reports whether the run has to go on for it.
 func (w *world) awaitsWorkers() bool {
 	x := &w.workers
-	if !w.opts.workers || w.opts.mixed != 0 { // that has I48 instead
+	if !w.opts.workers {
 		return false
 	}
 	if x.last.began {
@@ -283,9 +283,12 @@ func (w *world) awaitsWorkers() bool {
 			w.ask(coordinator.PinShard{Type: workerType, Shard: r.Shard, Name: w.nameOf(uint32(i))}, nil)
 		}
 	}
+	if w.opts.mixed != 0 { // I48 has judged that
+		want = 0
+	}
 	unannounced := slices.ContainsFunc(x.owners, func(r protocol.ShardRecord) bool { return r.Starting })
 	if held >= want && len(x.owners) > 0 && waiting == 0 && !unannounced {
-		return !w.opts.names && w.awaitsLastFault()
+		return !w.opts.names && w.opts.mixed == 0 && w.awaitsLastFault()
 	}
 	if w.now > x.settleBy {
 		w.fail("I40", "%d workers hold %d of %d shards, and prepare %d: %v", len(x.all), held, want, waiting, x.owners)

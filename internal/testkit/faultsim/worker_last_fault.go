@@ -87,7 +87,6 @@ func (k *worker) dieOf(shard uint32) {
 		if x.last.deaths > mostDeaths {
 			w.fail("I43", "shard %d has killed %d workers", shard, x.last.deaths)
 		}
-		w.noteFeature(workerType, featureDeadly)
 		k.kill()
 	})
 }

@@ -36,6 +36,7 @@ type worldWorkers struct {
 	settings protocol.WorkerSettings
 	strategy string    // in the nodes' files
 	all      []*worker // that are running
+	extra    int       // how many more than usual are to run
 	started  int       // processes, ever
 	answers  map[uint64]func(coordinator.WorkersAnswered)
 
@@ -60,6 +61,7 @@ type worker struct {
 	preparing map[uint32]holder.Prepare // those of them that have no grant yet
 
 	alive       bool
+	leaving     bool // it has been asked to
 	pausedUntil int64
 	tickAt      int64
 	cutUntil    int64 // its calls are lost
@@ -126,6 +128,9 @@ func (k *worker) step(ev holder.Event) {
 		if k.preparing[ended.Grant.Shard()].Grant == ended.Grant {
 			delete(k.preparing, ended.Grant.Shard())
 		}
+	}
+	if _, is := ev.(holder.LeaveRequested); is {
+		k.leaving = true
 	}
 	commands := k.holder.Step(k.now(), ev)
 	if _, tick := ev.(holder.Tick); w.opts.Trace != nil && (len(commands) > 0 || !tick) {
