@@ -1,6 +1,7 @@
 package faultsim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -15,10 +16,12 @@ import (
 // I48: once faults have ended, a shard waits only if no member may take it. The check tries each waiting shard on each
 // running process, by the true terms and sizes. From the log it reads only owners, labels and what operators have set.
 //
-// A backoff, keep_for, start_rate and missing figures only delay a shard, so the check polls until a deadline.
+// A backoff, keep_for, start_rate and missing figures only delay a shard, so the check polls for some time.
 
 const (
 	pollInterval = 500 * time.Millisecond
+	// pollFor is how long it may take until no shard is due at one moment.
+	pollFor = 5 * time.Minute
 	// nodesSettle is how long a shard of entities may wait.
 	nodesSettle = drainBound
 	// lostFigures is how much longer an allocation may wait under a hard limit on a metric.
@@ -34,10 +37,13 @@ type taker struct {
 
 // onceNoShardWaits runs f when I48 holds for all types.
 func (w *world) onceNoShardWaits(f func()) {
-	began := w.now
+	began, dueSince := w.now, map[ShardKey]int64{}
 	var poll func()
 	poll = func() {
-		if w.isAnyShardDue(time.Duration(w.now - began)) {
+		if w.now > began+int64(pollFor) {
+			w.fail("I48", "there is no leader, the restore does not end, or shards keep waiting in turn")
+		}
+		if w.isAnyShardDue(dueSince) {
 			w.schedule(w.now+int64(pollInterval), nil, poll)
 		} else {
 			f()
@@ -46,13 +52,10 @@ func (w *world) onceNoShardWaits(f func()) {
 	poll()
 }
 
-// isAnyShardDue reports whether a shard waits that should not. That fails the run once its type has had its time.
-func (w *world) isAnyShardDue(waited time.Duration) (due bool) {
+// isAnyShardDue reports whether a shard waits that should not. It fails the run if one has done so for too long.
+func (w *world) isAnyShardDue(dueSince map[ShardKey]int64) (due bool) {
 	p := w.leaderProc()
 	if p == nil || w.mix.restore.active {
-		if waited > nodesSettle {
-			w.fail("I48", "there is no leader, or the restore does not end")
-		}
 		return true
 	}
 	for _, k := range w.workers.all {
@@ -65,14 +68,17 @@ func (w *world) isAnyShardDue(waited time.Duration) (due bool) {
 			if rightly {
 				waiting = append(waiting, t.Name())
 			}
+			key := ShardKey{t.Name(), sharding.ShardID(i)}
 			if why == "" {
+				delete(dueSince, key)
 				continue
 			}
 			due = true
+			dueSince[key] = cmp.Or(dueSince[key], w.now)
 			w.demand(t, i)
-			if waited > settleBound(t) {
-				w.fail("I48", "%s/%d %s, under %s; the leader says %+v", t.Name(), i, why, t.StrategySpec().Source,
-					p.machine.Obstacles(t.Name(), sharding.ShardID(i)))
+			if w.now > dueSince[key]+int64(settleBound(t)) {
+				w.fail("I48", "%v %s, under %s; the leader says %+v", key, why, t.StrategySpec().Source,
+					p.machine.Obstacles(key.Type, key.Shard))
 			}
 		}
 	}
