@@ -96,8 +96,8 @@ func (s Successor) Address(d *protocol.Deliver) {
 	d.Origin, d.Epoch = d.SentUnder(), s.Epoch
 }
 
-// Overtaken reports whether an owner must refuse a message. chain is the epoch of the last grant without a handoff,
-// such as a failover's own epoch, so no last numbers from before it are known. If the message was sent to the owner
-// just before chain, later ones went to owners in the chain. If it is older, an owner in between may have started later
-// ones.
+// Overtaken reports whether an owner must refuse a message. No last numbers are known from before the last grant
+// without a handoff, such as a failover. chain follows the epoch of the owner before that grant. If the message was
+// sent to that owner, later ones went to owners in the chain. If it is older, an owner in between may have started
+// later ones.
 func Overtaken(d *protocol.Deliver, chain sharding.Epoch) bool { return d.SentUnder()+1 < chain }

@@ -189,16 +189,28 @@ func (t *Type) grant(i uint32, owner uint32) {
 		t.adoptStore(i, owner)
 		t.trackInherited(i, owner, t.store[i] != former)
 	}
-	t.epoch[i] = max(t.epoch[i], t.aliasEpoch(i), t.baseEpoch()) + 1
+	previous := max(t.epoch[i], t.aliasEpoch(i))
+	t.epoch[i] = max(previous, t.baseEpoch()) + 1
 	t.granted[i] = t.cluster.index
 	if t.workers != nil && t.cluster.version >= protocol.VersionOfSafeDefaults {
 		t.starting[i] = struct{}{}
 	}
 	if !handed {
-		t.chain[i] = t.epoch[i]
+		t.chain[i] = chainStart(t, previous, t.epoch[i])
 	}
 	delete(t.fenced, i)
 	t.touch(i)
+}
+
+// chainStart returns ShardRecord.Chain for a grant without a handoff. The epochs that the grant skips, as after a
+// restore, had no owner. So the chain includes them, and what was sent to the previous owner is still delivered.
+//
+// A first grant has no previous owner, and lower epochs may be those of a dropped type. Workers get no messages.
+func chainStart(t *Type, previous, granted sharding.Epoch) sharding.Epoch {
+	if previous == 0 || t.workers != nil || t.cluster.version < protocol.VersionOfSkippedEpochs {
+		return granted
+	}
+	return previous + 1
 }
 
 // baseEpoch returns the epoch above which all new grants of the type lie.

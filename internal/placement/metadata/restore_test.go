@@ -81,3 +81,26 @@ func TestOnlyAFillingRestoreIsAbandoned(t *testing.T) {
 	advance("cart", protocol.RestoreAbandoned, "")
 	assert.Equal(t, protocol.RestoreDone, w.s.Restoring().Stage)
 }
+
+// The epochs that a restore skips had no owner, so they must not make a message to the last owner look overtaken.
+func TestSkippedEpochsAreNoOwnersInBetween(t *testing.T) {
+	for version, chain := range map[uint8]sharding.Epoch{14: 51, 15: 3} {
+		w := newDropping(t, version, "postgres")
+		regrant := func() protocol.ShardRecord {
+			w.home(0, w.restart("a", cartRegion(4, "postgres")), "")
+			return w.s.Shards("cart")[0]
+		}
+		require.EqualValues(t, 2, regrant().Epoch)
+		for _, stage := range []protocol.RestoreStage{protocol.RestoreFilling, protocol.RestoreOpening} {
+			body := &protocol.Restore{Backup: sharding.Incarnation{1}, Stage: stage, Above: 50}
+			w.apply(&protocol.Entry{V: version, Kind: protocol.KindRestore, Restore: body}, "")
+		}
+		restored := regrant()
+		assert.EqualValues(t, 51, restored.Epoch)
+		assert.Equal(t, chain, restored.Chain, "version %d", version)
+		assert.EqualValues(t, 52, regrant().Chain, "the owner of epoch 51 is in between")
+
+		w.home(1, w.restart("a", cartRegion(4, "postgres")), "")
+		assert.EqualValues(t, 51, w.s.Shards("cart")[1].Chain, "earlier epochs may be those of a dropped type")
+	}
+}
