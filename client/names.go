@@ -19,15 +19,20 @@ type NamedShard struct {
 	Require string          `json:"require,omitempty"` // a selector that its worker must match
 	Paused  bool            `json:"paused,omitempty"`  // a put pauses it, so that a new shard does not start
 
-	// With these, a put removes the shard's data or rule if the field is empty.
+	// Load is what the shard is declared to need, by metric of its type. A put replaces the whole of it.
+	Load map[string]float64 `json:"load,omitempty"`
+
+	// With these, a put removes the shard's data, rule or load if the field is empty.
 	ClearData    bool `json:"-"`
 	ClearRequire bool `json:"-"`
+	ClearLoad    bool `json:"-"`
 }
 
 // shardPut is a NamedShard as it is sent: an absent field is kept, and null clears it.
 type shardPut struct {
 	NamedShard
 	Require json.RawMessage `json:"require,omitempty"`
+	Load    any             `json:"load,omitempty"`
 }
 
 func (s NamedShard) put() shardPut {
@@ -39,6 +44,11 @@ func (s NamedShard) put() shardPut {
 		put.Require, _ = json.Marshal(s.Require) // every string can be encoded
 	} else if s.ClearRequire {
 		put.Require = null
+	}
+	if len(s.Load) > 0 {
+		put.Load = s.Load
+	} else if s.ClearLoad {
+		put.Load = null
 	}
 	return put
 }

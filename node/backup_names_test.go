@@ -73,7 +73,11 @@ func TestBackUpAndRestoreNames(t *testing.T) {
 			edit.Put = append(edit.Put, protocol.NamedShard{Name: fmt.Sprint("n", i), Data: fmt.Append(nil, i)})
 		}
 		edit.Put[2].Require = "zone=west"
-		a.editPollers(t, edit)
+		// The type lacks this metric, as if it had been removed.
+		edit.Put[5].Load = protocol.DeclaredLoad{{Metric: "removed", Value: protocol.FigureOf(0.25)}}
+		edit.Type = "poller"
+		anyMetric := protocol.EditOptions{Restored: true}
+		require.NoError(t, a.raft.Commit(t.Context(), coordinator.EditNames{Body: edit, Options: anyMetric}))
 		f.startPoller("w2", "west")
 		bubble.Sleep(30 * time.Second)
 		a.clusterSet(t, "type.poller.require", "zone")
@@ -81,6 +85,7 @@ func TestBackUpAndRestoreNames(t *testing.T) {
 		a.editPollers(t, protocol.EditNames{Delete: []string{"n4"}})
 		want = a.pollerNames(t)
 		require.Len(t, want, 199)
+		require.Equal(t, edit.Put[5], want[4].NamedShard)
 		require.NoError(t, a.backups.Scheduled(t.Context(), &file, backup.Scope{}))
 	})
 	assert.Equal(t, "drover backup\n\x04", file.String()[:15], "v0.9.0 must refuse it")

@@ -34,8 +34,8 @@ func newShardPutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put TYPE NAME",
 		Short: "Create or change a shard of a named type",
-		Long: `Create a shard of a named type, or change it. What you omit is kept: --data null removes the data, and
---require '' the rule. New data restarts the shard.
+		Long: `Create a shard of a named type, or change it. What you omit is kept: --data null removes the data,
+--require '' the rule, and --load '' the declared load. New data restarts the shard.
 
 The data is stored in the Raft log, so pass the name of a secret, never a secret.`,
 		Example: `  drover shard put camera gate-3 --data '{"url":"rtsp://10.0.0.3/live"}' --require site=oslo`,
@@ -44,6 +44,7 @@ The data is stored in the Raft log, so pass the name of a secret, never a secret
 	command.CompleteArgs(cmd, -1, command.CompleteTypes, command.CompleteShards)
 	data := cmd.Flags().String("data", "", "the shard's data as `JSON`, or - to read it from standard input")
 	require := cmd.Flags().String("require", "", "run it only on workers that match this `SELECTOR`")
+	load := cmd.Flags().StringSlice("load", nil, "declare the load that it needs, as `METRIC=NUMBER`,...")
 	paused := cmd.Flags().Bool("paused", false, "pause it, so that a new shard does not start")
 	asJSON := command.JSONFlag(cmd)
 	return command.WithClient(cmd, func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
@@ -53,6 +54,13 @@ The data is stored in the Raft log, so pass the name of a secret, never a secret
 		}
 		if cmd.Flags().Changed("paused") {
 			it.Paused = spec.Some(*paused)
+		}
+		if cmd.Flags().Changed("load") {
+			declared, err := parseLoadFlag(*load)
+			if err != nil {
+				return err
+			}
+			it.Load = spec.Some(declared)
 		}
 		if cmd.Flags().Changed("data") {
 			it.Data, err = readJSONArg(cmd, "data", *data)
@@ -144,7 +152,8 @@ func newShardListCommand() *cobra.Command {
 		Long: `List the shards of a named type, sorted by name. NOTE says why a shard waits, and how it has failed
 last. --json includes the data if the token may edit the type.
 
---lines prints the name, data, rule and pause of each shard as JSON Lines, which drover shard sync reads.`,
+--lines prints the name, data, rule, declared load and pause of each shard as JSON Lines, which
+drover shard sync reads.`,
 		Example: "  drover shard list camera --state waiting\n  drover shard list camera --lines > cameras.jsonl",
 		Args:    command.Wants("TYPE"),
 	}

@@ -34,11 +34,11 @@ func newShardSyncCommand() *cobra.Command {
 		Short: "Make the shards of a named type equal to a list",
 		Long: `Make the shards of a named type equal to a JSON array in a file, or in standard input if FILE is -:
 
-  [{"name":"gate-3","data":{"url":"rtsp://10.0.0.3/live"},"require":"site=oslo"}]
+  [{"name":"gate-3","data":{"url":"rtsp://10.0.0.3/live"},"require":"site=oslo","load":{"cpu":0.5}}]
 
-Names that the input lacks are deleted, as are the data and rules that it omits. A pause is kept
-unless the name has "paused". The input may also be JSON Lines. Those do not show whether they are
-complete, so they delete names only with --delete.
+Names that the input lacks are deleted, as are the data, rules and loads that it omits. A pause is
+kept unless the name has "paused". The input may also be JSON Lines. Those do not show whether they
+are complete, so they delete names only with --delete.
 
 The whole input is checked first, and only the differences are sent. Those of a large sync take
 several edits; if it is interrupted, run it again. It fails if others undo its edits meanwhile.`,

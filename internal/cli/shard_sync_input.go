@@ -60,7 +60,7 @@ func readSyncInput(in io.Reader, prefix string) (syncInput, error) {
 	lineOf, size := map[string]int{}, 0
 	isArray, err := savedtext.EachValue(in, maxSyncItem, func(value savedtext.Line) error {
 		it, err := parseSyncItem(value.Text)
-		size += len(it.Name) + len(it.Data)
+		size += it.Shard().ListedSize()
 		switch {
 		case err != nil:
 			return err
@@ -107,13 +107,17 @@ func explainSyncItem(text []byte, err error) error {
 			if json.Unmarshal(fields[key], new(string)) != nil {
 				return fmt.Errorf("the field %q is not a string: quote it, or cast it in SQL, as in id::text", key)
 			}
+		case "load":
+			if err := json.Unmarshal(fields[key], new(spec.DeclaredLoad)); err != nil {
+				return err
+			}
 		case "paused":
 			if json.Unmarshal(fields[key], new(bool)) != nil {
 				return fmt.Errorf("the field %q is not true or false: write one of them, or leave it out", key)
 			}
 		default:
-			return fmt.Errorf(`the field %.64q is not name, data, require or paused: nest your own fields under `+
-				`"data", as in select json_build_object('name', c.id::text, 'data', c) from cameras c`, key)
+			return fmt.Errorf(`the field %.64q is not name, data, require, load or paused: nest your own fields `+
+				`under "data", as in select json_build_object('name', c.id::text, 'data', c) from cameras c`, key)
 		}
 	}
 	return fmt.Errorf("it has a field twice, or text that is not valid Unicode: %w", err)

@@ -22,7 +22,7 @@ type syncStep struct {
 }
 
 func (s syncStep) growth() int {
-	return len(s.new.Name) + len(s.new.Data) - len(s.old.Name) - len(s.old.Data)
+	return s.new.Shard().ListedSize() - s.old.Shard().ListedSize()
 }
 
 // cost returns what the step counts towards the limits of an edit. A change of the pause repeats the name.
@@ -73,6 +73,9 @@ func planSync(list spec.NamesView, wanted []syncItem) ([]spec.EditRequest, syncR
 		old, exists := present[it.Name]
 		delete(present, it.Name)
 		step := syncStep{old: old.NameItem, new: it.NameItem}
+		if err := checkDeclaredLoad(list, step); err != nil {
+			return nil, report, err
+		}
 		if it.Paused != nil && *it.Paused != old.Paused {
 			step.paused = spec.Some(*it.Paused)
 		}
@@ -154,7 +157,7 @@ func packEdits(t sharding.TypeName, u listUsage, steps []syncStep) (edits []spec
 			if s.new.Name == "" {
 				r.Delete = append(r.Delete, s.old.Name)
 			} else {
-				put := s.new.Put()
+				put := s.new.Replacing(s.old)
 				put.Paused = s.paused
 				r.Put = append(r.Put, put)
 			}

@@ -264,8 +264,8 @@ func entries() []*Entry {
 		}),
 		e(KindEditNames, func(e *Entry) {
 			e.EditNames = &EditNames{
-				Type: "camera", Put: []NamedShard{{"gate-3", []byte(`{"fps":5}`), "site=oslo"}}, Delete: []string{"a"},
-				Pause: []string{"b"}, Resume: []string{"c"},
+				Type: "camera", Put: []NamedShard{{Name: "gate-3", Data: []byte(`{"fps":5}`), Require: "site=oslo"}},
+				Delete: []string{"a"}, Pause: []string{"b"}, Resume: []string{"c"},
 			}
 		}),
 	}

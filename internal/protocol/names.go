@@ -28,10 +28,10 @@ const (
 const (
 	MaxShardName = 253      // bytes
 	MaxShardData = 4 << 10  // bytes of compact JSON
-	MaxNameBytes = 16 << 20 // of all names of a type, and their data
+	MaxNameBytes = 16 << 20 // of all names of a type, with their data and loads
 	MaxSelectors = 64       // distinct ones in a type
 	MaxEditNames = 10_000   // in the lists of one edit
-	MaxEditBytes = 1 << 20  // of the names, data and selectors of one edit
+	MaxEditBytes = 1 << 20  // of the names, data, selectors and loads of one edit
 )
 
 // NamedShard is an item of a named type's list.
@@ -39,16 +39,19 @@ type NamedShard struct {
 	Name    string `cbor:"0,keyasint"`
 	Data    []byte `cbor:"1,keyasint,omitempty"` // JSON; empty stands for null
 	Require string `cbor:"2,keyasint,omitempty"` // a selector; empty permits every worker
+
+	Load DeclaredLoad `cbor:"3,keyasint,omitempty" since:"15"`
 }
 
 // NameFields is a set of the fields of a NamedShard. A further field needs a constant, and its place in Copy, Equal and
-// Size.
+// ListedSize or Size.
 type NameFields uint8
 
 // The fields that a put may keep.
 const (
 	NameData NameFields = 1 << iota
 	NameRequire
+	NameLoad
 )
 
 // Copy takes some fields from another item.
@@ -59,15 +62,22 @@ func (n *NamedShard) Copy(fields NameFields, from NamedShard) {
 	if fields&NameRequire != 0 {
 		n.Require = from.Require
 	}
+	if fields&NameLoad != 0 {
+		n.Load = from.Load
+	}
 }
 
 // Equal reports whether two normalized items are the same.
 func (n NamedShard) Equal(other NamedShard) bool {
-	return n.Name == other.Name && n.Require == other.Require && bytes.Equal(n.Data, other.Data)
+	return n.Name == other.Name && n.Require == other.Require && bytes.Equal(n.Data, other.Data) &&
+		slices.Equal(n.Load, other.Load)
 }
 
+// ListedSize returns what the item counts towards MaxNameBytes.
+func (n NamedShard) ListedSize() int { return len(n.Name) + len(n.Data) + n.Load.size() }
+
 // Size returns what the item counts towards MaxEditBytes.
-func (n NamedShard) Size() int { return len(n.Name) + len(n.Data) + len(n.Require) }
+func (n NamedShard) Size() int { return n.ListedSize() + len(n.Require) }
 
 // EditNames changes the list of a named type, wholly or not at all. A name may be either put or deleted, and then
 // either paused or resumed. A put keeps a pause, and the deletion of an unknown name does nothing.
@@ -106,6 +116,8 @@ type EditOptions struct {
 	// Revision, unless it is empty, must be that of the names that begin with Prefix.
 	Revision string `cbor:"1,keyasint,omitempty"`
 	Prefix   string `cbor:"2,keyasint,omitempty"`
+	// Restored says that the puts come from a backup, so their loads may have metrics that the type lacks.
+	Restored bool `cbor:"3,keyasint,omitempty"`
 }
 
 // CheckShardName says what is wrong with a name. Apply must not call it, because Go's Unicode tables change.

@@ -41,7 +41,7 @@ func TestBadItemsNameTheirFault(t *testing.T) {
 func FuzzNormalize(f *testing.F) {
 	f.Add("a", []byte(`{"b":["\ud800",1e400],"b":2}`), "a notin (c,b),!d")
 	f.Fuzz(func(t *testing.T, name string, data []byte, rule string) {
-		once := NamedShard{name, data, rule}
+		once := NamedShard{Name: name, Data: data, Require: rule}
 		err := once.Normalize()
 		if err != nil {
 			return

@@ -174,8 +174,9 @@ func runInGo(ctx context.Context, c *client.Client, op, id string) (any, error) 
 		return nil, c.PutShards(ctx, "camera", client.NamedShard{Name: id, Data: []byte(`{"n":1}`), Require: "gpu"})
 	case "shard-fields":
 		return nil, c.PutShards(ctx, "camera", client.NamedShard{Name: "keep"},
-			client.NamedShard{Name: "clear", ClearData: true, ClearRequire: true},
-			client.NamedShard{Name: "pause", Paused: true})
+			client.NamedShard{Name: "clear", ClearData: true, ClearRequire: true, ClearLoad: true},
+			client.NamedShard{Name: "pause", Paused: true},
+			client.NamedShard{Name: "load", Load: map[string]float64{"cpu": 0.25, "heap_mb": 0}})
 	case "shard-copy":
 		return nil, copyShardsInGo(ctx, c, id)
 	case "shard-large":

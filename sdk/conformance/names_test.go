@@ -67,18 +67,19 @@ func TestClientsPutOnlyWhatTheyWereGiven(t *testing.T) {
 				edits <- string(body)
 			}
 			fmt.Fprintf(w, `{"shards":[{"name":"a","data":%s,"require":"gpu","state":"paused","paused":true},`+
-				`{"name":"b","data":19.90,"require":"gpu","state":"running","paused":false,"owner":"w1"}]}`, numbers)
+				`{"name":"b","data":19.90,"require":"gpu","load":{"cpu":0.5},"state":"running","paused":false,`+
+				`"owner":"w1"}]}`, numbers)
 		}))
 		defer node.Close()
 		run := connect(node.URL)
 		require.Equal(t, "null", run("shard-fields", "a", patient))
-		assert.JSONEq(t, `{"put":[{"name":"keep"},{"name":"clear","data":null,"require":null},`+
-			`{"name":"pause","paused":true}]}`, <-edits)
+		assert.JSONEq(t, `{"put":[{"name":"keep"},{"name":"clear","data":null,"require":null,"load":null},`+
+			`{"name":"pause","paused":true},{"name":"load","load":{"cpu":0.25,"heap_mb":0}}]}`, <-edits)
 
 		require.Equal(t, "null", run("shard-copy", "a", patient))
 		copied := <-edits
 		assert.JSONEq(t, `{"put":[{"name":"a","data":`+numbers+`,"require":"gpu","paused":true},`+
-			`{"name":"b","data":19.90,"require":"gpu"}]}`, copied)
+			`{"name":"b","data":19.90,"require":"gpu","load":{"cpu":0.5}}]}`, copied)
 		assert.Contains(t, copied, numbers)
 		assert.Contains(t, copied, "19.90")
 	})

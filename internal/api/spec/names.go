@@ -2,6 +2,7 @@ package spec
 
 import (
 	"encoding/json"
+	"fmt"
 	"unicode/utf8"
 
 	"github.com/droverhq/drover/internal/base/problem"
@@ -34,7 +35,7 @@ var EditNames = declare[EditRequest, EditView](Route{
 	Body: &Body{
 		Doc:  "the edit; a put keeps the fields that it omits, and null clears one",
 		Name: "an edit", Max: 8 * protocol.MaxEditBytes, // an escape takes six bytes for one
-		Hint: `send {"put":[{"name":…,"data":…,"require":…}],"delete":[NAME],"pause":[NAME],"resume":[NAME]}`,
+		Hint: `send {"put":[{"name":…,"data":…,"require":…,"load":…}],"delete":[NAME],"pause":[NAME],"resume":[NAME]}`,
 	},
 	Problems: []problem.Kind{
 		problem.TooLarge, problem.UnknownType, problem.UnknownShard, problem.Conflict, problem.Unavailable,
@@ -162,8 +163,8 @@ type NamesView struct {
 	Type   sharding.TypeName `json:"type"`
 	Shards []NameView        `json:"shards"`
 	Next   string            `json:"next,omitempty"` // absent on the last page
-	// Total counts all names of the type, and Bytes those and their data. MaxNames is how many it may have. The three
-	// are absent in the reply about one name.
+	// Total counts all names of the type, and Bytes those with their data and loads. MaxNames is how many it may have.
+	// The three are absent in the reply about one name.
 	Total    int `json:"total,omitempty"`
 	Bytes    int `json:"bytes,omitempty"`
 	MaxNames int `json:"maxNames,omitempty"`
@@ -172,6 +173,9 @@ type NamesView struct {
 	Revision string `json:"revision,omitempty"`
 	// WithData is false if the data is left out, on request or because the token may not edit.
 	WithData bool `json:"withData"`
+	// Metrics are the type's load.metrics. AcceptsLoad says that the cluster's version lets names declare them.
+	Metrics     []string `json:"metrics,omitempty"`
+	AcceptsLoad bool     `json:"acceptsLoad,omitempty"`
 }
 
 // NameItem is what an operator says of a named shard.
@@ -179,19 +183,39 @@ type NameItem struct {
 	Name    string          `json:"name"`
 	Data    json.RawMessage `json:"data,omitempty"`
 	Require string          `json:"require,omitempty"`
+	Load    DeclaredLoad    `json:"load,omitempty"`
 }
 
-// Normalize is protocol.NamedShard.Normalize.
+// ItemOf returns the JSON form of an item.
+func ItemOf(n protocol.NamedShard) NameItem {
+	return NameItem{Name: n.Name, Data: n.Data, Require: n.Require, Load: n.Load.Values()}
+}
+
+// Normalize checks an item, and gives it the spelling that a list would have.
 func (it *NameItem) Normalize() error {
-	n := it.Shard()
-	err := n.Normalize()
-	it.Data, it.Require = n.Data, n.Require
+	n, err := it.parse()
+	*it = ItemOf(n)
 	return err
 }
 
-// Shard returns the item as the log has it.
+// parse checks an item, and returns it as the log has it.
+func (it NameItem) parse() (protocol.NamedShard, error) {
+	n := protocol.NamedShard{Name: it.Name, Data: it.Data, Require: it.Require}
+	if err := n.Normalize(); err != nil {
+		return n, err
+	}
+	load, err := protocol.DeclareLoad(it.Load)
+	if err != nil {
+		return n, fmt.Errorf("the load of %q %w", it.Name, err)
+	}
+	n.Load = load
+	return n, nil
+}
+
+// Shard returns a normalized item as the log has it.
 func (it NameItem) Shard() protocol.NamedShard {
-	return protocol.NamedShard{Name: it.Name, Data: it.Data, Require: it.Require}
+	load, _ := protocol.DeclareLoad(it.Load) // Normalize has checked it
+	return protocol.NamedShard{Name: it.Name, Data: it.Data, Require: it.Require, Load: load}
 }
 
 // Size returns what the item counts towards protocol.MaxEditBytes.

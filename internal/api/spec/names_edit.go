@@ -13,31 +13,38 @@ import (
 
 // NamePut creates or changes a named shard. A field that is absent is kept, and null clears it.
 type NamePut struct {
-	Name    string           `json:"name"`
-	Data    json.RawMessage  `json:"data,omitempty" schema:"any"`
-	Require Optional[string] `json:"require,omitzero"`
-	Paused  Optional[bool]   `json:"paused,omitzero"`
+	Name    string                 `json:"name"`
+	Data    json.RawMessage        `json:"data,omitempty" schema:"any"`
+	Require Optional[string]       `json:"require,omitzero"`
+	Load    Optional[DeclaredLoad] `json:"load,omitzero"`
+	Paused  Optional[bool]         `json:"paused,omitzero"`
 }
 
-// Put returns the put that replaces every field but the pause.
-func (it NameItem) Put() NamePut {
+// Replacing returns the put that replaces every field of an old item but the pause. It has a load only if one of the
+// two has, since a node of v0.10.0 refuses that field.
+func (it NameItem) Replacing(old NameItem) NamePut {
 	put := NamePut{Name: it.Name, Data: it.Data, Require: Some(it.Require)}
 	if len(put.Data) == 0 {
 		put.Data = json.RawMessage("null")
+	}
+	if len(it.Load)+len(old.Load) > 0 {
+		put.Load = Some(it.Load)
 	}
 	return put
 }
 
 // Split returns the normalized fields that a put has, and the set of the others.
 func (p NamePut) Split() (given protocol.NamedShard, kept protocol.NameFields, err error) {
-	given = protocol.NamedShard{Name: p.Name, Data: p.Data, Require: p.Require.Value}
 	if len(p.Data) == 0 {
 		kept |= protocol.NameData
 	}
 	if !p.Require.Present {
 		kept |= protocol.NameRequire
 	}
-	err = given.Normalize()
+	if !p.Load.Present {
+		kept |= protocol.NameLoad
+	}
+	given, err = NameItem{Name: p.Name, Data: p.Data, Require: p.Require.Value, Load: p.Load.Value}.parse()
 	return given, kept, err
 }
 

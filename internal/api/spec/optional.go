@@ -7,13 +7,13 @@ import (
 
 // Optional is a field of a request that may be absent, which differs from null. Null gives it the zero value. Its tag
 // needs the option omitzero.
-type Optional[T comparable] struct {
+type Optional[T any] struct {
 	Value   T
 	Present bool
 }
 
 // Some returns a field that is present.
-func Some[T comparable](value T) Optional[T] { return Optional[T]{Value: value, Present: true} }
+func Some[T any](value T) Optional[T] { return Optional[T]{Value: value, Present: true} }
 
 // MarshalJSON implements json.Marshaler.
 func (o Optional[T]) MarshalJSON() ([]byte, error) { return json.Marshal(o.Value) }

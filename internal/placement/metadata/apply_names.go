@@ -10,6 +10,9 @@ import (
 
 // planEdit returns the items that an edit leaves of the names that it mentions, in its order, or else the refusal.
 func (t *Type) planEdit(e *protocol.EditNames) ([]*Item, Result) {
+	if r := checkLoads(t.cluster.version, e.Put); r.Code != "" {
+		return nil, r
+	}
 	var items []*Item
 	for _, put := range e.Put {
 		old := t.listedItem(put.Name)
@@ -78,7 +81,7 @@ func (t *Type) checkList(items []*Item) Result {
 	}
 	for _, it := range items {
 		if old := t.listedItem(it.Name); old != nil {
-			listed, size = listed-1, size-len(old.Name)-len(old.Data)
+			listed, size = listed-1, size-old.ListedSize()
 			uses[old.Require]--
 		}
 		if it.Deleted {
@@ -92,7 +95,7 @@ func (t *Type) checkList(items []*Item) Result {
 		if _, known := x.numbers[it.Name]; !known {
 			numbers++
 		}
-		listed, size = listed+1, size+len(it.Name)+len(it.Data)
+		listed, size = listed+1, size+it.ListedSize()
 		uses[it.Require]++
 	}
 	selectors, all := 0, listed
@@ -163,11 +166,13 @@ func (t *Type) applyEditNames(e *protocol.EditNames) Result {
 	}
 	for _, c := range edits {
 		t.setItem(c.shard, c.new)
+		t.names.declarations.follow(c.old.Load, c.new.Load)
 		t.followEdit(c.shard, c.old)
 	}
 	for _, it := range added {
 		i := t.takeNumber()
 		t.setItem(i, it)
+		t.names.declarations.follow(nil, it.Load)
 		t.touch(i)
 	}
 	return Result{}

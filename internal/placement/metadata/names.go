@@ -46,7 +46,9 @@ type nameIndex struct {
 	lowest  uint32            // no number below it is vacant
 	listed  int
 	wanted  int
-	bytes   int // of the listed names and their data
+	bytes   int // of the listed names, with their data and loads
+
+	declarations Declarations
 
 	digests []itemDigest // by shard
 
@@ -173,7 +175,12 @@ func (t *Type) setItem(i uint32, it *Item) {
 func (x *nameIndex) count(i uint32, it *Item, sign int) {
 	class := &x.classes[x.classOf[i]]
 	if it.listed() {
-		x.listed, x.bytes, class.listed = x.listed+sign, x.bytes+sign*(len(it.Name)+len(it.Data)), class.listed+sign
+		x.listed += sign
+		x.bytes += sign * it.ListedSize()
+		class.listed += sign
+	}
+	if len(it.Load) > 0 {
+		x.declarations.Names += sign
 	}
 	if it.wanted() {
 		x.wanted, class.Wanted = x.wanted+sign, class.Wanted+sign
@@ -212,6 +219,9 @@ func (t *Type) restoreItems(items []byShard[*Item]) error {
 				return fmt.Errorf("the rule of number %d is bad, or one too many", x.Shard)
 			}
 			valid[x.Value.Require] = true
+		}
+		if err := x.Value.Load.Check(); err != nil {
+			return fmt.Errorf("the load of number %d %w", x.Shard, err)
 		}
 		t.setItem(x.Shard, x.Value)
 	}

@@ -23,7 +23,7 @@ type itemDigest [16]byte
 
 func digestOf(it *Item) (digest itemDigest) {
 	if it.listed() {
-		encoded, _ := snapshotEnc.Marshal(it) // it has only strings, bytes and flags
+		encoded, _ := snapshotEnc.Marshal(it) // it has only strings, bytes, integers and flags
 		sum := sha256.Sum256(encoded)
 		copy(digest[:], sum[:])
 	}
@@ -60,6 +60,9 @@ func (s *State) ResolveEdit(e protocol.EditNames, o protocol.EditOptions) (*prot
 	}
 	e.Put = t.completePuts(e.Put, o.Keep)
 	items, r := t.planEdit(&e)
+	if r.Code == "" && !o.Restored {
+		r = checkMetrics(t, e.Put)
+	}
 	if r.Code != "" {
 		return nil, EditCounts{}, r
 	}

@@ -1,6 +1,10 @@
 package metadata
 
-import "github.com/droverhq/drover/internal/protocol"
+import (
+	"slices"
+
+	"github.com/droverhq/drover/internal/protocol"
+)
 
 // adoptWorkerSettings follows a registration. The first file that has a worker type gives it its settings, so that a
 // node with an outdated file restores none.
@@ -15,6 +19,9 @@ func (t *Type) adoptWorkerSettings(g *protocol.RegionInfo) {
 }
 
 func (t *Type) setWorkerSettings(s protocol.WorkerSettings) {
+	if t.names.declarations.Names > 0 && !slices.Equal(s.Metrics, t.workers.Settings.Metrics) {
+		t.names.declarations.Changes++
+	}
 	next := *t.workers
 	next.Settings = s
 	t.workers, t.nodes = &next, nil

@@ -99,6 +99,8 @@ type Head struct {
 // minVersion returns the cluster version that a restore needs, so that no rollback meets rows that it cannot read.
 func (h *Head) minVersion() uint8 {
 	switch {
+	case h.declaresLoad(): // also in a salvaged backup, which has no version
+		return max(h.Version, protocol.VersionOfDeclaredLoads)
 	case h.Version >= protocol.VersionOfRecovery:
 		return h.Version
 	case h.Lineage != nil:

@@ -45,6 +45,12 @@ func (h *Head) HasNames() bool {
 	return slices.ContainsFunc(h.Lists, func(l List) bool { return l.Count > 0 })
 }
 
+// declaresLoad reports whether a name in one of the backup's lists has a load.
+func (h *Head) declaresLoad() bool {
+	hasLoad := func(n Name) bool { return len(n.Load) > 0 }
+	return slices.ContainsFunc(h.Lists, func(l List) bool { return slices.ContainsFunc(l.Names, hasLoad) })
+}
+
 func findList(lists []List, t sharding.TypeName) int {
 	return slices.IndexFunc(lists, func(l List) bool { return l.Type == t })
 }
@@ -175,10 +181,10 @@ func (r *Reader) readLists() error {
 				return err
 			}
 			for _, n := range f.Names {
-				size += len(n.Name) + len(n.Data)
+				size += n.ListedSize()
 				_, badRule := protocol.ParseNameRule(n.Require)
 				if badRule != nil || n.Name == "" || len(n.Name) > protocol.MaxShardName ||
-					len(n.Data) > protocol.MaxShardData {
+					len(n.Data) > protocol.MaxShardData || n.Load.Check() != nil {
 					err = errors.New("one of its names is invalid")
 				}
 			}

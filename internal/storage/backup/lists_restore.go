@@ -85,7 +85,7 @@ func (s *Service) servePutNames(ctx context.Context, _ transport.Peer, p NamesPa
 	err := rpc.ErrNotLeader // if the server has closed
 	s.raft.ViewState(func(state *metadata.State) { edit, pins, err = p.plan(state) })
 	if err == nil && len(edit.Put) > 0 {
-		err = s.raft.Commit(ctx, coordinator.EditNames{Body: edit})
+		err = s.raft.Commit(ctx, coordinator.EditNames{Body: edit, Options: protocol.EditOptions{Restored: true}})
 	}
 	if err != nil {
 		return nil, err

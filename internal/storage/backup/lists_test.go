@@ -30,6 +30,16 @@ func TestRewriteKeepsLists(t *testing.T) {
 	assert.Equal(t, []List{{Type: "empty"}, someList}, r.Lists)
 }
 
+// A salvaged backup has no version, and its restore would otherwise be refused only at the first load.
+func TestDeclaredLoadsNeedTheirVersion(t *testing.T) {
+	name := Name{NamedShard: protocol.NamedShard{Name: "a", Load: protocol.DeclaredLoad{{Metric: "m", Value: 1}}}}
+	h := headWithLists(List{Type: "a", Count: 1, Names: []Name{name}})
+	r, err := NewReader(bytes.NewReader(encodeAs(t, formatCompressed, h, somePages...)))
+	require.NoError(t, err)
+	assert.Equal(t, h.Lists, r.Lists)
+	assert.EqualValues(t, protocol.VersionOfDeclaredLoads, r.minVersion())
+}
+
 func TestDamagedListsAreRefused(t *testing.T) {
 	of := func(n protocol.NamedShard) []List {
 		return []List{{Type: "a", Count: 1, Names: []Name{{NamedShard: n}}}}
@@ -42,6 +52,7 @@ func TestDamagedListsAreRefused(t *testing.T) {
 		"no name":   of(protocol.NamedShard{}),
 		"bad rule":  of(protocol.NamedShard{Name: "a", Require: "(("}),
 		"much data": of(protocol.NamedShard{Name: "a", Data: make([]byte, protocol.MaxShardData+1)}),
+		"bad load":  of(protocol.NamedShard{Name: "a", Load: protocol.DeclaredLoad{{}}}),
 	} {
 		_, err := NewReader(bytes.NewReader(encodeAs(t, formatCompressed, headWithLists(lists...), somePages...)))
 		assert.ErrorContains(t, err, "damaged", why)

@@ -54,7 +54,12 @@ def run(client: Client, op: str, id: str, timeout: float) -> object:
     if op == "shard-list":
         return [[s.name, s.data, s.state, s.owner] for s in client.list_shards("camera", prefix=id)]
     if op == "shard-fields":
-        shards = NamedShard("keep"), NamedShard("clear", None, None), NamedShard("pause", paused=True)
+        shards = (
+            NamedShard("keep"),
+            NamedShard("clear", None, None, load=None),
+            NamedShard("pause", paused=True),
+            NamedShard("load", load={"cpu": 0.25, "heap_mb": 0}),
+        )
         client.put_shards("camera", *shards, timeout=timeout)
         return None
     if op == "shard-copy":

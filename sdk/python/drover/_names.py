@@ -19,13 +19,14 @@ class Omitted(Enum):
 class NamedShard(NamedTuple):
     """A shard of a type with `worker.named`. A put keeps the fields that you omit, and clears those that are None.
 
-    `require` is a selector that its worker must match.
+    `require` is a selector that its worker must match. `load` is what it needs, by metric of its type.
     """
 
     name: str
     data: Any = Omitted.KEEP
     require: str | Omitted | None = Omitted.KEEP
     paused: bool | Omitted | None = Omitted.KEEP
+    load: dict[str, float] | Omitted | None = Omitted.KEEP
 
 
 class ShardStatus(NamedTuple):
@@ -38,6 +39,7 @@ class ShardStatus(NamedTuple):
     paused: bool = False  # it may still be stopping
     owner: str = ""  # the name of its worker, if it has one
     failure: str = ""  # the latest, if it is failing
+    load: dict[str, float] | None = None  # as it is declared
 
 
 def status_of(view: dict[str, Any]) -> ShardStatus:
@@ -82,7 +84,8 @@ def load_page(body: bytes) -> Any:
 def put_of(shard: NamedShard | ShardStatus) -> dict[str, Any]:
     """Returns the fields to send. A listed shard passes on its pause, but ends none."""
     if isinstance(shard, ShardStatus):
-        shard = NamedShard(shard.name, shard.data, shard.require, shard.paused or Omitted.KEEP)
+        paused = shard.paused or Omitted.KEEP
+        shard = NamedShard(shard.name, shard.data, shard.require, paused, shard.load or Omitted.KEEP)
     return {field: value for field, value in shard._asdict().items() if value is not Omitted.KEEP}
 
 

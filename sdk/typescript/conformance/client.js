@@ -52,8 +52,12 @@ const operations = {
   "route-tell": ({ id }, timeout) => client.tellRouter(id, { page: 1 }, { timeout }).then(() => null),
   "shard-put": ({ id }) => client.putShards("camera", [{ name: id, data: { n: 1 }, require: "gpu" }]).then(() => null),
   async "shard-fields"() {
-    const shards = [{ name: "keep" }, { name: "clear", data: null, require: null }, { name: "pause", paused: true }];
-    await client.putShards("camera", shards);
+    await client.putShards("camera", [
+      { name: "keep" },
+      { name: "clear", data: null, require: null, load: null },
+      { name: "pause", paused: true },
+      { name: "load", load: { cpu: 0.25, heap_mb: 0 } },
+    ]);
     return null;
   },
   async "shard-copy"({ id }) {

@@ -5,11 +5,14 @@ export interface NamedShard {
     data?: unknown;
     /** A selector that its worker must match. */
     require?: string | null;
+    /** What it is declared to need, by metric of its type. A put replaces the whole of it. */
+    load?: Record<string, number> | null;
     paused?: boolean | null;
 }
 /** A named shard with its placement. */
 export interface ShardStatus extends NamedShard {
     require?: string;
+    load?: Record<string, number>;
     state: "running" | "starting" | "moving" | "stopping" | "waiting" | "paused";
     /** It may still be stopping. */
     paused: boolean;

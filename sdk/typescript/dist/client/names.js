@@ -34,8 +34,8 @@ function rememberDigits(value, quoted) {
 export function putOf(shard) {
     if (!isObject(shard) || !("state" in shard))
         return shard;
-    const { name, data, require, paused } = shard;
-    const put = { name, data, require, paused: paused || undefined };
+    const { name, data, require, load, paused } = shard;
+    const put = { name, data, require, load, paused: paused || undefined };
     const digits = listedDigits.get(shard);
     if (digits)
         listedDigits.set(put, digits);

@@ -10,12 +10,15 @@ export interface NamedShard {
   data?: unknown;
   /** A selector that its worker must match. */
   require?: string | null;
+  /** What it is declared to need, by metric of its type. A put replaces the whole of it. */
+  load?: Record<string, number> | null;
   paused?: boolean | null;
 }
 
 /** A named shard with its placement. */
 export interface ShardStatus extends NamedShard {
   require?: string;
+  load?: Record<string, number>;
   state: "running" | "starting" | "moving" | "stopping" | "waiting" | "paused";
   /** It may still be stopping. */
   paused: boolean;
@@ -59,8 +62,8 @@ function rememberDigits(value: unknown, quoted: unknown): void {
 /** Returns the fields to send. A listed shard passes on its pause, but ends none. */
 export function putOf(shard: NamedShard): NamedShard {
   if (!isObject(shard) || !("state" in shard)) return shard;
-  const { name, data, require, paused } = shard;
-  const put = { name, data, require, paused: paused || undefined };
+  const { name, data, require, load, paused } = shard;
+  const put = { name, data, require, load, paused: paused || undefined };
   const digits = listedDigits.get(shard);
   if (digits) listedDigits.set(put, digits);
   return put;
