@@ -177,7 +177,7 @@ func newShardsCommand() *cobra.Command {
 		Use:   "shards [TYPE]",
 		Short: "Show how the shards of a type are distributed",
 		Long: `Show how the shards of a type are distributed across its nodes or workers. TYPE is optional if the
-cluster has only one type.
+cluster has only one type. For a worker type with metrics, the hottest shards are listed too.
 
 ENTITIES counts only the entities in memory. A passivated entity is loaded from storage when its
 next message arrives. "?" means that a node did not report in time.`,
@@ -202,7 +202,8 @@ next message arrives. "?" means that a node did not report in time.`,
 		case *list:
 			err = listShards(cmd.OutOrStdout(), v)
 		default:
-			err = errors.Join(drawShardsAndReshard(cmd, c, v), tellRules(cmd, c, v.Type))
+			err = errors.Join(drawShardsAndReshard(cmd, c, v), printHottestOf(cmd.Context(), cmd.OutOrStdout(), c, v),
+				tellRules(cmd, c, v.Type))
 		}
 		return errors.Join(err, tellWarnings(cmd, v.Warnings))
 	})

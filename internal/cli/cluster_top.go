@@ -29,6 +29,7 @@ with its backlog, mean wait and refusals. With the admin token, OUTLIER names th
 largest backlog, the longest turn and the largest size.
 
 Each worker type gets a summary, and rows for a few unhealthy or overdue workers and for the busiest.
+Its hottest shards are listed for each metric, with their part of the type's load.
 
 Keys:
   N, S, E, R, B, P, M   sort nodes by name, shards, entities, rate, bytes, CPU or memory

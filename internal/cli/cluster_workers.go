@@ -33,12 +33,13 @@ func newWorkersCommand() *cobra.Command {
 
 SHARDS includes those that are STARTING or STOPPING, but not those that it is PREPARING to take over.
 An overdue worker has missed a renewal of its lease. A forbidden one does not match the type's rule
-require. METRICS are sums over a worker's shards.
+require. METRICS are sums over a worker's shards, and what it holds of each hard limit. "?" stands
+for shards whose load is unknown, and "!" marks an exceeded limit. The hottest shards follow the table.
 NOTE says why a worker is unhealthy, or what is wrong with its metrics.
 If a lease has expired in the last hour, a line above the table counts the lost workers.
 
---problems lists the workers that are overdue or have a NOTE, and those that are draining or
-forbidden but have shards that are not stopping.`,
+--problems lists the workers that are overdue, exceed a hard limit or have a NOTE, and those that
+are draining or forbidden but have shards that are not stopping.`,
 		Example: "  drover cluster workers\n  drover cluster workers poller --problems",
 		Args:    command.Wants("[TYPE]"),
 	}
@@ -64,7 +65,8 @@ forbidden but have shards that are not stopping.`,
 
 func isUntroubled(w spec.WorkerView) bool {
 	keepsShards := (w.Forbidden || w.State == spec.WorkerDraining) && w.Shards > w.Stopping
-	return w.Unhealthy+w.Warning == "" && !w.Overdue && !keepsShards
+	overLimit := slices.ContainsFunc(w.Limits, spec.HardLimitView.Exceeded)
+	return w.Unhealthy+w.Warning == "" && !w.Overdue && !keepsShards && !overLimit
 }
 
 func printWorkers(out io.Writer, v spec.WorkersView) (err error) {
@@ -92,7 +94,7 @@ func printWorkers(out io.Writer, v spec.WorkersView) (err error) {
 					strconv.Itoa(w.Stopping), strconv.Itoa(w.Preparing), ago.String(), command.OrDash(w.Address),
 					command.OrDash(w.Zone), command.OrDash(formatTags(w.Tags)), top.WorkerMetrics(w), top.WorkerNote(w))
 			}
-		}))
+		}), printHottest(out, t))
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/cli/top"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -200,7 +201,8 @@ func printExplanation(w io.Writer, v spec.ExplainView, ofWorkers bool) error {
 			{"decided by", decided}, {"verdict", v.Verdict}, {"log index", index},
 			{"record", command.ShortDigest(v.Record)}, {"last plan", v.LastRebalance}, {"deferred", v.Deferred},
 			{"blocked", v.Blocked}, {"violation", v.Violation}, {"follows", follows}, {"apart", v.Apart},
-			{"delay", v.Delay}, {"last failure", failure},
+			{"delay", v.Delay}, {"last failure", failure}, {"load", top.ShardLoad(v.Metrics, v.Measured, v.Load)},
+			{"worker's load", top.WorkerLoad(v.WorkerLoad)}, {"worker's limits", top.HardLimits(v.WorkerLimits)},
 		} {
 			if line[1] != "" {
 				row("  "+line[0], line[1])

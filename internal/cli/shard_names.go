@@ -16,6 +16,7 @@ import (
 	"github.com/droverhq/drover/internal/api/client"
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/cli/command"
+	"github.com/droverhq/drover/internal/cli/top"
 	"github.com/droverhq/drover/internal/encoding/codec"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
@@ -149,8 +150,9 @@ func newShardListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list TYPE",
 		Short: "List the shards of a named type",
-		Long: `List the shards of a named type, sorted by name. NOTE says why a shard waits, and how it has failed
-last. --json includes the data if the token may edit the type.
+		Long: `List the shards of a named type, sorted by name. LOAD has the measured value of each metric, or "?",
+and the declared one. NOTE says why a shard waits, and how it has failed last.
+--json includes the data if the token may edit the type.
 
 --lines prints the name, data, rule, declared load and pause of each shard as JSON Lines, which
 drover shard sync reads.`,
@@ -182,7 +184,7 @@ drover shard sync reads.`,
 			return command.WriteText(cmd.ErrOrStderr(), fmt.Sprintf("no shard to list; %s has %s\n", v.Type,
 				command.Counted(v.Total, "name")))
 		}
-		return printNames(cmd.OutOrStdout(), v.Shards)
+		return printNames(cmd.OutOrStdout(), v)
 	})
 }
 
@@ -224,17 +226,24 @@ func writeNameLines(w io.Writer, shards []spec.NameView) error {
 	return out.Flush()
 }
 
-func printNames(w io.Writer, shards []spec.NameView) error {
+func printNames(w io.Writer, v spec.NamesView) error {
+	const loadColumn = 5
 	out := bufio.NewWriter(w)
-	err := command.Table(out, func(row func(...string)) {
-		row("NAME", "STATE", "WORKER", "EPOCH", "REQUIRE", "NOTE")
-		for _, s := range shards {
+	err := command.Table(out, func(write func(...string)) {
+		row := func(cells ...string) {
+			if len(v.Metrics) == 0 {
+				cells = slices.Delete(cells, loadColumn, loadColumn+1)
+			}
+			write(cells...)
+		}
+		row("NAME", "STATE", "WORKER", "EPOCH", "REQUIRE", "LOAD", "NOTE")
+		for _, s := range v.Shards {
 			epoch := "-"
 			if s.Owner != "" {
 				epoch = strconv.FormatUint(uint64(s.Epoch), 10)
 			}
 			row(shownName(s.Name), s.State, command.OrDash(string(s.Owner)), epoch, command.OrDash(s.Require),
-				nameNote(s))
+				top.ShardLoad(v.Metrics, s.Measured, s.Load), nameNote(s))
 		}
 	})
 	return cmp.Or(err, out.Flush())

@@ -105,6 +105,7 @@ func (a *workerAPI) serveWorkers(_ context.Context, _ transport.Peer, q spec.Wor
 		return nil, err
 	}
 	v.Workers = slices.DeleteFunc(v.Workers, func(w spec.WorkerView) bool { return q.Name != "" && w.Name != q.Name })
+	addLoads(a.raft, &v)
 	return cbor.Marshal(v)
 }
 
@@ -150,7 +151,7 @@ func DescribeWorkers(raft *control.Server, name sharding.TypeName) (v spec.Worke
 				Overdue: w.Overdue, Forbidden: w.Forbidden, Drained: w.Drained, Warning: w.Warning,
 				Address: w.Info.HTTP, Zone: w.Info.Zone, Tags: w.Info.Tags, Capacity: cmp.Or(w.Info.Capacity, 100),
 				Shards: w.Shards, Starting: w.Starting, Stopping: w.Stopping, Preparing: w.Preparing,
-				Metrics: w.Metrics, LastCallMS: w.LastCallMS, LeaseMS: w.LeaseMS,
+				Metrics: w.Metrics, Measured: w.Measured, LastCallMS: w.LastCallMS, LeaseMS: w.LeaseMS,
 			})
 		}
 	})
@@ -213,7 +214,7 @@ func notableWorkers(raft *control.Server, firstMetrics map[sharding.TypeName]str
 			continue
 		}
 		slices.SortStableFunc(v.Workers, func(a, b spec.WorkerView) int {
-			return cmp.Or(cmp.Compare(b.Metrics[metric], a.Metrics[metric]), b.Shards-a.Shards)
+			return cmp.Or(cmp.Compare(b.Measured[metric], a.Measured[metric]), b.Shards-a.Shards)
 		})
 		var troubled, busy []spec.WorkerView
 		for _, w := range v.Workers {
@@ -224,6 +225,7 @@ func notableWorkers(raft *control.Server, firstMetrics map[sharding.TypeName]str
 			}
 		}
 		v.Workers = append(troubled[:min(len(troubled), mostNotable)], busy...)
+		addLoads(raft, &v)
 		views = append(views, v)
 	}
 	slices.SortFunc(views, func(a, b spec.WorkerTypeView) int { return cmp.Compare(a.Type, b.Type) })

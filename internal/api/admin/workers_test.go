@@ -30,6 +30,10 @@ func TestTheLargestListOfWorkersFitsACall(t *testing.T) {
 	}
 	for k := range workerapi.MaxMetrics {
 		w.Metrics[fmt.Sprintf("%032d", k)] = math.MaxUint64
+		const most, sum = workerapi.MaxShards, math.Pi
+		metric := fmt.Sprintf("%032d", k)
+		w.Load = append(w.Load, spec.WorkerLoadView{Metric: metric, Sum: sum, Declared: most, Unknown: most})
+		w.Limits = append(w.Limits, spec.HardLimitView{Of: metric, Used: sum, Unknown: most, Most: math.MaxInt64})
 	}
 	body, err := cbor.Marshal(spec.WorkerTypeView{Workers: slices.Repeat([]spec.WorkerView{w}, workerapi.MaxWorkers)})
 	require.NoError(t, err)

@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -11,6 +10,7 @@ import (
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/fleet"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -96,24 +96,24 @@ func (s scrape) workerFigures(t sharding.TypeName, workers []spec.WorkerView) {
 	s.flag("drover_load_report_failing", v.LosesLoad, string(t))
 	for _, metric := range metrics {
 		if total, known := v.Load[metric]; known {
-			s.gauge("drover_worker_type_load", math.Round(total), string(t), metric)
+			s.gauge("drover_worker_type_load", protocol.RoundSum(total), string(t), metric)
 		}
 		for _, l := range busiest(workers, metric) {
-			s.gauge("drover_worker_load", float64(l.value), string(t), l.worker, metric)
+			s.gauge("drover_worker_load", l.value, string(t), l.worker, metric)
 		}
 	}
 }
 
 type workerLoad struct {
 	worker string
-	value  uint64
+	value  float64
 }
 
 // busiest returns the highest known values of a metric. Processes with the same name count together.
 func busiest(workers []spec.WorkerView, metric string) (loads []workerLoad) {
-	byName := map[string]uint64{}
+	byName := map[string]float64{}
 	for _, w := range workers {
-		if value, known := w.Metrics[metric]; known {
+		if value, known := w.Measured[metric]; known {
 			byName[strings.ToValidUTF8(string(w.Name), "\ufffd")] += value // a label that is not UTF-8 panics
 		}
 	}

@@ -15,7 +15,7 @@ func TestOnlyTheBusiestWorkersHaveASeries(t *testing.T) {
 	var workers []spec.WorkerView
 	for k := range uint64(4096) {
 		name := sharding.NodeID(fmt.Sprint("w", k))
-		workers = append(workers, spec.WorkerView{Name: name, Metrics: map[string]uint64{"cost": k}})
+		workers = append(workers, spec.WorkerView{Name: name, Measured: map[string]float64{"cost": float64(k)}})
 	}
 	workers = append(workers, workers[4095]) // it is being replaced; two samples with one name would fail the scrape
 	loads := busiest(workers, "cost")

@@ -230,6 +230,8 @@ type NameView struct {
 	Epoch  sharding.Epoch  `json:"epoch,omitempty"` // of the owner's grant
 	Target sharding.NodeID `json:"target,omitempty"`
 	Pinned sharding.NodeID `json:"pinned,omitempty"`
+	// Measured has the values that its workers have reported, by metric. One that is absent is unknown.
+	Measured map[string]float64 `json:"measured,omitempty"`
 	// Blocked, FailedOn and Failure are as in ExplainView.
 	Blocked  string          `json:"blocked,omitempty"`
 	FailedOn sharding.NodeID `json:"failedOn,omitempty"`

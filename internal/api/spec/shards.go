@@ -239,6 +239,8 @@ type ExplainView struct {
 	// Trouble is as in TroubleView. Delay names the worker that has been busy with the shard for over a lease.
 	Trouble string `json:"trouble,omitempty" oneOf:"deadly,failing,unowned,down,slow"`
 	Delay   string `json:"delay,omitempty"`
+
+	ShardFiguresView
 }
 
 // MarshalJSON leaves out the number of a named shard.

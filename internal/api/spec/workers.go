@@ -47,6 +47,8 @@ type WorkerTypeView struct {
 	// Losses is absent if no lease has expired in the last hour.
 	Losses   *WorkerLossesView `json:"losses,omitempty"`
 	Troubles []TroubleView     `json:"troubles,omitempty"` // the most specific first
+	// Hottest has up to five shards for each metric, in the order of load.metrics and then the highest first.
+	Hottest []HotShardView `json:"hottest,omitempty"`
 }
 
 // WorkerLossesView counts the expired leases since the last hour without one.
@@ -115,7 +117,12 @@ type WorkerView struct {
 	Starting  int               `json:"starting"`
 	Stopping  int               `json:"stopping"`
 	Preparing int               `json:"preparing,omitempty"` // further shards, which it loads before it gets them
-	Metrics   map[string]uint64 `json:"metrics,omitempty"`   // the sums over its shards, if all are known
+	Metrics   map[string]uint64 `json:"metrics,omitempty"`   // the rounded sums over its shards, if all are measured
+	// Measured is Metrics before the rounding. Only the leader's own metrics need it.
+	Measured map[string]float64 `json:"-" cbor:"-"`
+
+	Load   []WorkerLoadView `json:"load,omitempty"` // in the order of load.metrics
+	Limits []HardLimitView  `json:"limits,omitempty"`
 
 	LastCallMS int64 `json:"lastCallMs"` // how long ago
 	LeaseMS    int64 `json:"leaseMs"`

@@ -53,13 +53,22 @@ func WorkerState(w spec.WorkerView) string {
 	return text
 }
 
-// WorkerMetrics returns the cell with a worker's metrics.
+// WorkerMetrics returns the cell with a worker's sums and hard limits.
 func WorkerMetrics(w spec.WorkerView) string {
+	sums := cmp.Or(WorkerLoad(w.Load), roundedMetrics(w))
+	if len(w.Limits) == 0 {
+		return command.OrDash(sums)
+	}
+	return strings.TrimPrefix(sums+"; limit "+HardLimits(w.Limits), "; ")
+}
+
+// roundedMetrics is all that a leader of v0.10.0 reports.
+func roundedMetrics(w spec.WorkerView) string {
 	var pairs []string
 	for _, name := range slices.Sorted(maps.Keys(w.Metrics)) {
 		pairs = append(pairs, fmt.Sprint(name, "=", w.Metrics[name]))
 	}
-	return command.OrDash(strings.Join(pairs, ","))
+	return strings.Join(pairs, ", ")
 }
 
 // WorkerNote says why a worker is unhealthy, and what is wrong with its metrics.
@@ -70,7 +79,7 @@ func WorkerNote(w spec.WorkerView) string {
 	return cmp.Or(w.Unhealthy, w.Warning)
 }
 
-// workers summarises each worker type, and lists its troubled and its busiest workers.
+// workers summarises each worker type, and lists its troubled and its busiest workers, and its hottest shards.
 func (v *View) workers(types []spec.WorkerTypeView) (lines []string) {
 	if len(types) == 0 {
 		return nil
@@ -96,5 +105,5 @@ func (v *View) workers(types []spec.WorkerTypeView) (lines []string) {
 	if len(rows) > 1 {
 		lines = append(lines, v.table(rows)...)
 	}
-	return lines
+	return append(lines, v.hottestOfWorkers(types)...)
 }

@@ -27,6 +27,8 @@ type Status struct {
 	Stopping  int               // those of them that are moving or fenced
 	Preparing int               // further ones, which it loads before it gets them
 	Metrics   map[string]uint64 // the sums of its shards' averages; a metric is absent while one of those is unknown
+	// Measured is Metrics before the rounding.
+	Measured map[string]float64
 }
 
 // Workers describes all workers, in order.
@@ -69,6 +71,9 @@ func (f *Fleet) describeShards(now sharding.Instant, n uint32, w *Status) {
 		}
 	}
 	w.Shards, w.Metrics = len(owned), map[string]uint64{}
+	if len(t.WorkerSettings().Metrics) > 0 {
+		w.Measured = map[string]float64{}
+	}
 	for _, name := range t.WorkerSettings().Metrics {
 		levels, sum := f.shards.metrics[name], 0.0
 		known := levels != nil
@@ -77,6 +82,7 @@ func (f *Fleet) describeShards(now sharding.Instant, n uint32, w *Status) {
 		}
 		if known {
 			w.Metrics[name] = uint64(sum + 0.5)
+			w.Measured[name] = protocol.RoundSum(sum)
 		}
 	}
 }

@@ -23,9 +23,42 @@ export interface NamedShards {
   shards: NamedShard[];
   next?: string;
   total?: number;
+  metrics?: string[];
 }
 
-export interface NamedShard {
+/** ShardFigures has a shard's values by metric. `load` has the declared ones. */
+export interface ShardFigures {
+  measured?: Record<string, number>;
+  load?: Record<string, number>;
+}
+
+export interface WorkerLoad {
+  metric: string;
+  sum: number;
+  /** These count shards. */
+  declared?: number;
+  unknown?: number;
+}
+
+export interface HardLimit {
+  of: string;
+  used: number;
+  unknown?: number;
+  most: number;
+}
+
+export interface HotShard {
+  metric: string;
+  /** It is absent if there is a name. */
+  shard: number;
+  name?: string;
+  node: string;
+  value: number;
+  declared?: boolean;
+  percent: number;
+}
+
+export interface NamedShard extends ShardFigures {
   name: string;
   state: string;
   require?: string;
@@ -52,6 +85,7 @@ export interface WorkerType {
   excluded?: number;
   losses?: { count: number; since: string; missing: number; latest: LostWorker[] };
   troubles?: { trouble: Trouble; count: number; shards: TroubledShard[] }[];
+  hottest?: HotShard[];
 }
 
 export interface LostWorker {
@@ -92,6 +126,8 @@ export interface Worker {
   stopping: number;
   preparing?: number;
   metrics?: Record<string, number>;
+  load?: WorkerLoad[];
+  limits?: HardLimit[];
   lastCallMs: number;
 }
 
@@ -330,7 +366,10 @@ export interface ClusterEvent {
   observed?: boolean;
 }
 
-export interface Explanation extends Decision {
+export interface Explanation extends Decision, ShardFigures {
+  metrics?: string[];
+  workerLoad?: WorkerLoad[];
+  workerLimits?: HardLimit[];
   status?: string;
   trouble?: Trouble;
   delay?: string;

@@ -1,6 +1,7 @@
 // Numbers, times and lists for people.
 
 const numbers = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
+const smallNumbers = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 const shortNumbers = new Intl.NumberFormat("en", { notation: "compact" });
 const times = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const days = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
@@ -10,6 +11,8 @@ const lists = new Intl.ListFormat("en-GB");
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
 export const short = (n: number) => shortNumbers.format(n);
 export const figure = (n?: number | null) => (n == null ? "–" : numbers.format(n).replaceAll(",", "\u202f"));
+/** metricValue keeps the digits of a small value, which figure would show as 0. */
+export const metricValue = (n: number) => (n < 100 ? smallNumbers.format(n) : figure(Math.round(n)));
 export const count = (n: number, one: string, many = `${one}s`) => `${figure(n)} ${n === 1 ? one : many}`;
 export const micros = (n: number) => (n < 1000 ? `${n} µs` : `${figure(n / 1000)} ms`);
 export const sum = (all: number[]) => all.reduce((a, b) => a + b, 0);

@@ -5,7 +5,8 @@ import { EACH_RESOURCE, levelText, RESOURCES, shareOf } from "../load";
 import { Bar } from "../parts";
 import { go, withQuery } from "../route";
 import type { Load, Resource } from "../views";
-import { figure, sum } from "../words";
+import { figure, metricValue, sum } from "../words";
+import { loadsOf } from "../workers/load";
 
 /** FairShare has a mark in the middle of its bar, at 100%. */
 export function FairShare({ load, by }: { load: Load; by: Resource }) {
@@ -29,7 +30,9 @@ export type Metrics = Map<string, { mean: number; of: Map<string, number> }>;
 
 export function metricsOf({ type, nodes, workers }: Pick<Cluster, "type" | "nodes" | "workers">): Metrics {
   const rows = type?.workers
-    ? workers.flatMap((w) => Object.entries(w.metrics ?? {}).map(([name, value]) => ({ owner: w.name, name, value })))
+    ? workers.flatMap((w) =>
+        loadsOf(w).map((l) => ({ owner: w.name, name: l.metric, value: l.unknown ? null : l.sum })),
+      )
     : nodes.flatMap(
         (n) => n.load?.metrics?.flatMap((m) => (m.type === type?.name ? { ...m, owner: n.name } : [])) ?? [],
       );
@@ -50,9 +53,9 @@ export function MetricBars({ metrics, owner }: { metrics: Metrics; owner: string
     const value = of.get(owner);
     return (
       mean > 0 && (
-        <div key={name} class="fair" title={`Mean: ${figure(mean)}`}>
+        <div key={name} class="fair" title={`Mean: ${metricValue(mean)}`}>
           <span>
-            {name} <b>{value === undefined ? "unknown" : figure(value)}</b>
+            {name} <b>{value === undefined ? "unknown" : metricValue(value)}</b>
           </span>
           {value !== undefined && <span class="percent">{Math.round((100 * value) / mean)}% of the mean</span>}
           <Bar share={(value ?? 0) / mean / 2} />

@@ -27,6 +27,7 @@ import { troubledFirst } from "../services/code";
 import { ServiceCard } from "../services/panel";
 import { ServiceTable, SlowestServices } from "../services/table";
 import { WorkerList } from "../workers/list";
+import { HottestOfWorkers } from "../workers/load";
 import { Layout, NotFound } from "./layout";
 
 export function OverviewPage() {
@@ -59,6 +60,7 @@ export function PlacementPage() {
     <Layout title="Placement" tools={tools} side={side}>
       {!type && <Empty>The cluster has no sharded types. Add a [[type]] to node.toml.</Empty>}
       <WorkerList />
+      {type?.workers && <HottestOfWorkers />}
       <MapPanel />
       <Copies />
       {!type?.workers && <Hottest />}

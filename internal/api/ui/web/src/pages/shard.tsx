@@ -11,6 +11,7 @@ import { Act, Facts, NodeName, NodeNames, Panel, Prose, ShardLink, Trouble } fro
 import { to } from "../route";
 import type { ClusterEvent, ClusterLoad, Explanation, Resource, ShardedType, ShardKey } from "../views";
 import { byName, clock, sentence } from "../words";
+import { HardLimits, shardLoadText, sumText } from "../workers/load";
 import { NAME_TONES } from "../workers/names";
 import { causesOf } from "../workers/notices";
 import { Layout } from "./layout";
@@ -177,6 +178,9 @@ function Explained({ type, shard, now }: ShardProps & { now: Explanation }) {
             of={{
               Traffic: now.node && !type.workers && <ShardLoad type={type} shard={shard} by="rate" />,
               Size: now.node && isDurable(type) && <ShardLoad type={type} shard={shard} by="bytes" />,
+              ...Object.fromEntries((now.metrics ?? []).map((m) => [`Load ${m}`, shardLoadText(now, m)])),
+              ...Object.fromEntries((now.workerLoad ?? []).map((l) => [`Worker's ${l.metric}`, sumText(l)])),
+              "Worker's limits": now.workerLimits && <HardLimits limits={now.workerLimits} />,
               Epoch: now.epoch,
               "Last move": now.source,
             }}

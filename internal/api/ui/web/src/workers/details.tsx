@@ -5,6 +5,7 @@ import { addFlows } from "../story";
 import type { LostWorker, Worker } from "../views";
 import { clock, count, figure } from "../words";
 import { tagsOf } from "./list";
+import { HardLimits, loadsOf, sumText } from "./load";
 import { remarksOf, WorkerHealth } from "./state";
 
 const SUMMARY_PERIOD = 10_000;
@@ -55,9 +56,8 @@ export function WorkerDetails({ type, worker }: { type: string; worker: Worker }
             Stopping: worker.stopping || undefined,
             Preparing: worker.preparing,
             "Last call": `${figure(worker.lastCallMs / 1000)} s ago`,
-            ...Object.fromEntries(
-              Object.entries(worker.metrics ?? {}).map(([name, n]) => [`Load ${name}`, figure(n)]),
-            ),
+            ...Object.fromEntries(loadsOf(worker).map((l) => [`Load ${l.metric}`, sumText(l)])),
+            "Hard limits": worker.limits && <HardLimits limits={worker.limits} />,
           }}
         />
         <Facts

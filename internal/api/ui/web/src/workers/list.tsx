@@ -2,8 +2,9 @@ import { useMemo, useState } from "preact/hooks";
 import { usePage } from "../cluster";
 import { matches, TextInput, useQuery } from "../input";
 import { Bar, NodeName, NodeNames, Panel, Rest, Table, Trouble } from "../parts";
-import type { Worker, WorkerType } from "../views";
+import type { Worker, WorkerLoad, WorkerType } from "../views";
 import { clock, count, figure } from "../words";
+import { HardLimits, sumOf, sumText } from "./load";
 import { metricNames, remarksOf, transitionsOf, WorkerHealth } from "./state";
 
 const AT_ONCE = 50;
@@ -20,12 +21,21 @@ function Losses({ count: lost, since, missing, latest }: NonNullable<WorkerType[
   );
 }
 
+function Sum({ load, top }: { load?: WorkerLoad; top: number }) {
+  return (
+    <>
+      <Bar share={(load?.sum ?? 0) / top} /> {load ? sumText(load) : "unknown"}
+    </>
+  );
+}
+
 export function WorkerList() {
   const { type, workerType, workers, hueOf } = usePage();
   const [filter, setFilter] = useQuery("workers");
   const [most, setMost] = useState(AT_ONCE);
   const metrics = useMemo(
-    () => metricNames(workers).map((name) => ({ name, top: Math.max(...workers.map((w) => w.metrics?.[name] ?? 0)) })),
+    () =>
+      metricNames(workers).map((name) => ({ name, top: Math.max(...workers.map((w) => sumOf(w, name)?.sum ?? 0)) })),
     [workers],
   );
   const found = useMemo(
@@ -34,6 +44,7 @@ export function WorkerList() {
   );
   if (!type?.workers) return null;
   const all = workerType.data?.types[0];
+  const limited = workers.some((w) => w.limits);
   const tools = (workers.length > 12 || filter) && (
     <span class="tools">
       <TextInput label="Name, zone or tag" value={filter} change={setFilter} />
@@ -53,7 +64,7 @@ export function WorkerList() {
       {found.length > 0 && (
         <Table
           label="Health and load of workers"
-          heads={["Worker", "Health", "Shards", ...metrics.map((m) => m.name)]}
+          heads={["Worker", "Health", "Shards", ...metrics.map((m) => m.name), ...(limited ? ["Hard limits"] : [])]}
         >
           {found.slice(0, most).map((w) => (
             <tr key={`${w.name} ${w.incarnation}`} data-hue={hueOf(w.name)}>
@@ -66,9 +77,14 @@ export function WorkerList() {
               <td>{figure(w.shards)}</td>
               {metrics.map(({ name, top }) => (
                 <td key={name}>
-                  <Bar share={(w.metrics?.[name] ?? 0) / top} /> {figure(w.metrics?.[name])}
+                  <Sum load={sumOf(w, name)} top={top} />
                 </td>
               ))}
+              {limited && (
+                <td>
+                  <HardLimits limits={w.limits ?? []} />
+                </td>
+              )}
             </tr>
           ))}
         </Table>

@@ -8,6 +8,7 @@ import { current, usePoll } from "../live";
 import { NodeName, Panel, ShardLink, Table, Trouble } from "../parts";
 import type { NamedShard, NamedShards } from "../views";
 import { count, sentence } from "../words";
+import { shardLoadText } from "./load";
 
 const AT_ONCE = 50;
 
@@ -33,6 +34,7 @@ export function NameList({ type, owner = "", tools }: { type: string; owner?: st
   const after = cursor.query === query ? cursor.after : "";
   const path = url`shards/${type}?data=0&limit=${AT_ONCE}&after=${after}&` + query;
   const { data, problem } = current(usePoll<NamedShards>(path, 2000));
+  const metrics = data?.metrics ?? [];
   const filters = (
     <span class="tools">
       {tools}
@@ -49,7 +51,7 @@ export function NameList({ type, owner = "", tools }: { type: string; owner?: st
     <Panel title={`Shards of ${type}`} tools={filters}>
       <Trouble problem={problem} />
       {!!data?.shards.length && (
-        <Table label={`Shards of ${type}`} heads={["Name", "State", "Worker", "Rule", "Note"]} long>
+        <Table label={`Shards of ${type}`} heads={["Name", "State", "Worker", "Rule", ...metrics, "Note"]} long>
           {data.shards.map((s) => (
             <tr key={s.name}>
               <td class="text">
@@ -63,6 +65,9 @@ export function NameList({ type, owner = "", tools }: { type: string; owner?: st
                 <NodeName name={s.owner ?? ""} none="none" />
               </td>
               <td class="text">{s.require}</td>
+              {metrics.map((metric) => (
+                <td key={metric}>{shardLoadText(s, metric)}</td>
+              ))}
               <td class="text">{noteOf(s)}</td>
             </tr>
           ))}

@@ -2,6 +2,7 @@
 
 import type { Worker } from "../views";
 import { byName, figure, sentence } from "../words";
+import { loadsOf, sumOf } from "./load";
 
 export const remarksOf = (w: Worker): string[] =>
   [
@@ -18,7 +19,7 @@ export const transitionsOf = (w: Worker): string =>
     .join(", ");
 
 export const metricNames = (workers: Worker[]): string[] =>
-  [...new Set(workers.flatMap((w) => Object.keys(w.metrics ?? {})))].sort(byName);
+  [...new Set(workers.flatMap((w) => loadsOf(w).map((l) => l.metric)))].sort(byName);
 
 /** byUrgency puts the workers that need attention first, and then the busiest. */
 export function byUrgency(workers: Worker[]): Worker[] {
@@ -26,7 +27,7 @@ export function byUrgency(workers: Worker[]): Worker[] {
   const rows = workers.map((w) => ({
     w,
     urgency: remarksOf(w).length ? 2 : Number(w.state !== "up"),
-    load: metric ? (w.metrics?.[metric] ?? 0) : w.shards,
+    load: metric ? (sumOf(w, metric)?.sum ?? 0) : w.shards,
   }));
   return rows.sort((a, b) => b.urgency - a.urgency || b.load - a.load || byName(a.w.name, b.w.name)).map(({ w }) => w);
 }
