@@ -5,8 +5,9 @@
 //
 //   - A [Set] has all that binds one type in a running cluster. The leader's scheduler, its fleet of workers and
 //     the operator's requests ask it.
-//   - [Terms] are the part that a policy states, for the nodes of one strategy input. They need no cluster, so the check
-//     of a swap, the judge of simulations and the test harness ask them. A Set has the terms of the active policy.
+//   - [Terms] are the part that a policy states, for the nodes of one strategy input. They need no cluster, so the
+//     check of a swap, the judge of simulations and the test harness ask them. A Set has the terms of the active
+//     policy.
 //
 // A constraint is absolute: a shard waits without an owner rather than break one. What is only preferred, such as a
 // healthy node or the rule prefer, is a filter in the scheduler's input.go. Whether now is a good time for a move is

@@ -27,7 +27,6 @@ import (
 //	-  without an owner
 //	.  the two cannot meet, because that constraint is only for workers
 const outcomes = `
-	story                  | none | type rule | name rule | policy rule | max_shards | hard limit | quarantine | unknown terms | unknown figures
 	allocation               x y y y y y - - -
 	allocation by the hash   x y y y y y - - -
 	allocation for a pin     x y y y y - - - -
@@ -51,6 +50,12 @@ const outcomes = `
 	rebalance                x a a a a a a a a
 	operator                 x a a a a a x a a
 	failover                 x x . x . x . x x`
+
+// columns has the constraint of each column of outcomes.
+var columns = []constraint.Kind{
+	constraint.None, constraint.TypeRule, constraint.NameRule, constraint.PolicyRule, constraint.MaxShards,
+	constraint.HardLimit, constraint.Quarantine, constraint.UnknownTerms, constraint.UnknownFigures,
+}
 
 // choosesNoNode has the sources that never give a shard to another node.
 var choosesNoNode = []scheduler.Cause{
@@ -106,35 +111,20 @@ var refuseX = map[constraint.Kind]func(*stage){
 	constraint.UnknownFigures: func(s *stage) { s.swap(func(p *script) { p.limitsCost = true }) },
 }
 
-func kindNamed(t *testing.T, name string) constraint.Kind {
-	for kind := range constraint.NumKinds {
-		if kind.String() == name {
-			return kind
-		}
-	}
-	require.FailNow(t, "no such constraint", name)
-	return constraint.None
-}
-
 func TestEverySourceObeysEveryConstraint(t *testing.T) {
-	lines := strings.Split(strings.TrimSpace(outcomes), "\n")
-	var kinds []constraint.Kind
-	for _, name := range strings.Split(lines[0], "|")[1:] {
-		kinds = append(kinds, kindNamed(t, strings.TrimSpace(name)))
-	}
 	for kind := range constraint.NumKinds {
-		require.Contains(t, kinds, kind, "a new constraint needs a column")
+		require.Contains(t, columns, kind, "a new constraint needs a column")
 	}
 	sources := slices.Clone(choosesNoNode)
-	for _, line := range lines[1:] {
+	for _, line := range strings.Split(strings.TrimSpace(outcomes), "\n") {
 		words := strings.Fields(line)
-		name, cells := strings.Join(words[:len(words)-len(kinds)], " "), words[len(words)-len(kinds):]
+		name, cells := strings.Join(words[:len(words)-len(columns)], " "), words[len(words)-len(columns):]
 		story, known := stories[name]
 		require.True(t, known, "%q is no story, or lacks a cell", name)
 		sources = append(sources, story.source)
 		for k, want := range cells {
 			if want != "." {
-				t.Run(fmt.Sprint(name, "/", kinds[k]), func(t *testing.T) { story.check(t, kinds[k], want) })
+				t.Run(fmt.Sprint(name, "/", columns[k]), func(t *testing.T) { story.check(t, columns[k], want) })
 			}
 		}
 	}
@@ -239,4 +229,23 @@ func TestTwoRequestsDoNotShareTheLastPlace(t *testing.T) {
 	answers := of[Answer](s.step(Requested{ID: 2, Request: s.moveOf(ballast, "y")}))
 	require.Len(t, answers, 1)
 	assert.Equal(t, CodeConflict, answers[0].Code)
+}
+
+func TestAFollowerJoinsItsLeadingShardOnceAPolicyPermitsThat(t *testing.T) {
+	s := followerStage(t)
+	refuseX[constraint.PolicyRule](s)
+	s.pinLeading(subject, "x")
+	require.False(t, s.reachedX)
+	s.mustAsk(SwapStrategy{Type: s.typ, Spec: specOf("leastshard")})
+	s.runFor(5 * time.Second)
+	assert.True(t, s.reachedX)
+}
+
+func TestARestoreDoesNotFollowASwapIntoTheLog(t *testing.T) {
+	s := stateStage(t)
+	s.step(Requested{ID: 1, Request: SwapStrategy{Type: s.typ, Spec: specOf("eu")}})
+	begin := AdvanceRestore{Body: protocol.Restore{Backup: inc(7), Stage: protocol.RestoreFilling}}
+	answers := of[Answer](s.step(Requested{ID: 2, Request: begin}))
+	require.Len(t, answers, 1)
+	assert.Contains(t, answers[0].Err, RestoreWaits)
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/droverhq/drover/internal/protocol"
 )
 
-// Only the leader can evaluate the Require of a policy (internal/placement/scheduler/require.go). The log has just
-// whether the active strategy has one. That decides on the default standbys, and spares later leaders the question.
+// Only the leader can evaluate the Require of a policy (package constraint). The log has just whether
+// the active strategy has one. That decides on the default standbys, and spares later leaders the question.
 
 // PolicyRequire returns whether the type's strategy has a Require. No built-in strategy has, but the log outranks that
 // label, which v0.9.0 let any module have.

@@ -40,8 +40,8 @@ func (v *View) anyMayTake(i uint32, members []sharding.Member) bool {
 	return slices.ContainsFunc(members, func(who sharding.Member) bool { return !v.verdict(i, who).Excludes() })
 }
 
-// verdictOn returns the final verdict on the target of an intent. A standby is bound by the type's rule alone, which the
-// log checks. So is a promotion when the owner ends or fails, because a failover would do the same.
+// verdictOn returns the final verdict on the target of an intent. A standby is bound by the type's rule alone, which
+// the log checks. So is a promotion when the owner ends or fails, because a failover would do the same.
 func (v *View) verdictOn(in *Intent) constraint.Verdict {
 	isUrgent := in.Cause == Shutdown || in.Cause == Evacuation
 	isFailover := isUrgent && v.Shard(in.Shard).HasState && !v.needsCopy(in)

@@ -8,8 +8,8 @@
 //	                     └──▶ refusal, which is kept for the operator
 //
 // A source says what it wants and why: a drain wants a node empty, a strategy wants a balance. It does not decide
-// whether now is a good time. One function does that, by the table in source_rules.go, which has a row for each source. To
-// learn why a shard moved or did not, read that table. [SourceOf] finds the row of a shard's last move.
+// whether now is a good time. One function does that, by the table in source_rules.go, which has a row for each source.
+// To learn why a shard moved or did not, read that table. [SourceOf] finds the row of a shard's last move.
 //
 // The table also lists the sources that do not pass admit. Allocation and standby repair are never refused, and
 // neither is an evacuation that fences the owner. The coordinator decides fencing, failover, restarts and splits

@@ -4,8 +4,8 @@ import (
 	"github.com/droverhq/drover/internal/placement/metadata"
 )
 
-// kind is a row of the table below. It has the limits and guards that depend on what a type places, whereas source_rules.go
-// has those that depend on the source of a move.
+// kind is a row of the table below. It has the limits and guards that depend on what a type places, whereas
+// source_rules.go has those that depend on the source of a move.
 type kind struct {
 	// few is the limit that applies where a sourceRule says few.
 	few limit

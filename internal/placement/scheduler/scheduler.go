@@ -134,6 +134,8 @@ func (s *Scheduler) Drive() {
 	if seq, _ := s.view.Strategy(); seq != s.strategy {
 		if s.strategy != 0 {
 			s.rebalancer.due, s.rebalancer.moved = protocol.CauseStrategy, nil
+			s.Rescan() // its terms may permit what the last ones refused
+			s.allocator.retryNow()
 		}
 		s.strategy, s.allocator.warnDeclinedAt = seq, 0
 	}

@@ -119,8 +119,8 @@ func destinations(in *pluginapi.Snapshot) []uint32 {
 	return nodes
 }
 
-// bindingTerms returns the terms as they apply to the last input. It is nil unless the strategy is a policy with Require
-// or a hard limit.
+// bindingTerms returns the terms as they apply to the last input. It is nil unless the strategy is a policy with
+// Require or a hard limit.
 func (j *Judge) bindingTerms() *constraint.Input {
 	terms := j.askTerms()
 	if terms == nil || !j.requires {
@@ -136,7 +136,8 @@ func (j *Judge) checkLimits(ask *coordinator.AskStrategy, reply *coordinator.Str
 	}
 	v := reply.Terms.CheckDecision(ask.Input, constraint.MovesOf(reply.Plan, ask.Shards, reply.Homes))
 	if v != nil && v.Kind == constraint.HardLimit { // a broken Require is a failed call
-		j.report(finding.GoalMissed, fmt.Sprintf("shard %d would take node %s over the hard %s", v.Shard, v.Node, v.Rule))
+		detail := fmt.Sprintf("shard %d would take node %s over the hard %s", v.Shard, v.Node, v.Rule)
+		j.report(finding.GoalMissed, detail)
 	}
 }
 

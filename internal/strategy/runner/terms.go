@@ -62,7 +62,9 @@ func (t *Trial) ReadTerms(a coordinator.AskTerms) (coordinator.TermsAnswered, er
 	}), nil
 }
 
-func answerTerms(a *coordinator.AskTerms, read func(protocol.StrategySpec) *constraint.Terms) coordinator.TermsAnswered {
+func answerTerms(
+	a *coordinator.AskTerms, read func(protocol.StrategySpec) *constraint.Terms,
+) coordinator.TermsAnswered {
 	of := func(spec protocol.StrategySpec) *constraint.Terms {
 		if _, _, is := builtin(spec.Digest); is || spec.Digest == [32]byte{} {
 			return &constraint.Terms{Status: protocol.RequireAbsent}
