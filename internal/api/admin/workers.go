@@ -26,6 +26,9 @@ import (
 // callWorkers is for one type, whose workers fit into a reply even with the longest tags and reasons.
 const callWorkers = "workers.list/1" // spec.WorkersQuery → spec.WorkerTypeView; to the leader
 
+// maxWorkersReply leaves room for the envelope within transport.MaxCall.
+const maxWorkersReply = 16 << 20
+
 // mostNotable is how many troubled workers of a type the load view lists, and how many busy ones. It also bounds
 // the shards that are listed for each trouble.
 const mostNotable = 3
@@ -106,6 +109,19 @@ func (a *workerAPI) serveWorkers(_ context.Context, _ transport.Peer, q spec.Wor
 	}
 	v.Workers = slices.DeleteFunc(v.Workers, func(w spec.WorkerView) bool { return q.Name != "" && w.Name != q.Name })
 	addLoads(a.raft, &v)
+	return encodeWorkers(v)
+}
+
+// encodeWorkers leaves out the load and the limits of the workers if those do not fit into a reply. That takes nearly
+// the most workers, all with the longest tags and reasons.
+func encodeWorkers(v spec.WorkerTypeView) ([]byte, error) {
+	body, err := cbor.Marshal(v)
+	if err != nil || len(body) <= maxWorkersReply {
+		return body, err
+	}
+	for k := range v.Workers {
+		v.Workers[k].Load, v.Workers[k].Limits = nil, nil
+	}
 	return cbor.Marshal(v)
 }
 

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/fxamacker/cbor/v2"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -35,10 +34,11 @@ func TestTheLargestListOfWorkersFitsACall(t *testing.T) {
 		w.Load = append(w.Load, spec.WorkerLoadView{Metric: metric, Sum: sum, Declared: most, Unknown: most})
 		w.Limits = append(w.Limits, spec.HardLimitView{Of: metric, Used: sum, Unknown: most, Most: math.MaxInt64})
 	}
-	body, err := cbor.Marshal(spec.WorkerTypeView{Workers: slices.Repeat([]spec.WorkerView{w}, workerapi.MaxWorkers)})
+	body, err := encodeWorkers(spec.WorkerTypeView{Workers: slices.Repeat([]spec.WorkerView{w}, workerapi.MaxWorkers)})
 	require.NoError(t, err)
 	assert.Less(t, len(body), transport.MaxCall)
 	var v spec.WorkerTypeView
 	require.NoError(t, rpc.Unmarshal(body, &v))
+	w.Load, w.Limits = nil, nil
 	assert.Equal(t, w, v.Workers[workerapi.MaxWorkers-1])
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/droverhq/drover/sharding"
 )
 
-// The CBOR keys of these types are numbers, so that the longest list of workers fits into one call.
+// The CBOR keys of these types are numbers, since one reply has them for thousands of workers.
 
 // WorkerLoadView is the load of a worker's shards for one metric. A shard that is not measured counts as declared.
 type WorkerLoadView struct {

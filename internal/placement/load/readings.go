@@ -43,10 +43,10 @@ func (r *Readings) Measured(shard uint32) protocol.Figure {
 }
 
 func (r *Readings) declared(shard uint32) protocol.Figure {
-	if !r.declares {
+	if !r.declares || r.t.Item(shard) == nil {
 		return protocol.NoFigure
 	}
-	figure, _ := metadata.DeclaredLoad(r.t, shard, r.Metric)
+	figure, _ := r.t.Item(shard).Load.Of(r.Metric)
 	return figure
 }
 

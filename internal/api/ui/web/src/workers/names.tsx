@@ -51,7 +51,7 @@ export function NameList({ type, owner = "", tools }: { type: string; owner?: st
     <Panel title={`Shards of ${type}`} tools={filters}>
       <Trouble problem={problem} />
       {!!data?.shards.length && (
-        <Table label={`Shards of ${type}`} heads={["Name", "State", "Worker", "Rule", ...metrics, "Note"]} long>
+        <Table label={`Names of ${type}`} heads={["Name", "State", "Worker", "Rule", ...metrics, "Note"]} long>
           {data.shards.map((s) => (
             <tr key={s.name}>
               <td class="text">
