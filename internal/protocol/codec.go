@@ -224,6 +224,7 @@ func (e *Entry) check() error {
 		{KindUpdateWorkers, e.UpdateWorkers != nil},
 		{KindEditNames, e.EditNames != nil},
 		{KindSetWorkerSetting, e.SetWorkerSetting != nil},
+		{KindStoreFigures, e.StoreFigures != nil},
 		{KindConfigure, e.Configure != nil},
 		{KindPutServer, e.PutServer != nil},
 		{KindRemoveServer, e.RemoveServer != nil},

@@ -259,6 +259,10 @@ func entries() []*Entry {
 				Stopped: shards, Failed: shards, TimedOut: shards, Lapsed: shards,
 			}}}
 		}),
+		e(KindStoreFigures, func(e *Entry) {
+			figures := []ShardFigure{{Shard: 1, Figure: 400_000}, {Shard: 2, Figure: NoFigure}}
+			e.StoreFigures = &StoreFigures{Type: "poller", Metric: "heap", Shards: 4, ReadAt: 9, Figures: figures}
+		}),
 		e(KindSetWorkerSetting, func(e *Entry) {
 			e.SetWorkerSetting = &SetWorkerSetting{Type: "poller", Key: "worker.lease", From: WorkerSettings{Lease: 9}}
 		}),

@@ -113,6 +113,7 @@ type Entry struct {
 	UpdateWorkers    *UpdateWorkers    `cbor:"78,keyasint,omitempty"`
 	EditNames        *EditNames        `cbor:"79,keyasint,omitempty"`
 	SetWorkerSetting *SetWorkerSetting `cbor:"90,keyasint,omitempty"`
+	StoreFigures     *StoreFigures     `cbor:"91,keyasint,omitempty"`
 }
 
 // CreateCluster is the first entry of a cluster's log.

@@ -67,6 +67,7 @@ var entryKinds = [256]kind{
 	KindUpdateWorkers:    {"update_workers", VersionOfWorkers},
 	KindEditNames:        {"edit_names", VersionOfSafeDefaults},
 	KindSetWorkerSetting: {"set_worker_setting", VersionOfWorkerSettings},
+	KindStoreFigures:     {"store_figures", VersionOfStoredFigures},
 }
 
 // String gives the kind's name.

@@ -87,6 +87,8 @@ type EditNames struct {
 	Delete []string          `cbor:"2,keyasint,omitempty"`
 	Pause  []string          `cbor:"3,keyasint,omitempty"`
 	Resume []string          `cbor:"4,keyasint,omitempty"`
+	// Measured comes from a backup. It is stored in the same entry, so that no name is placed without its figures.
+	Measured []MeasuredName `cbor:"5,keyasint,omitempty" since:"15"`
 }
 
 // Names returns the names of all lists.

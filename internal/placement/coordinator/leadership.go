@@ -101,6 +101,7 @@ func (m *Machine) lead() {
 	live := m.living()
 	for _, t := range m.state.AllTypes() {
 		r := m.run(t)
+		m.loads.Recall(m.at, t)
 		handed := t.HandedOver()
 		for i := range t.NumShards() {
 			atRest := t.State(i) == protocol.Homed && t.Target(i) == 0 && !handed.Has(i) ||

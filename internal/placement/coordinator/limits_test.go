@@ -123,7 +123,7 @@ func TestShardsWaitForRoom(t *testing.T) {
 			assert.Equal(t, fault.fails, len(r.m.Findings("t")) > 0, "only failed calls are a finding")
 			assert.Contains(t, r.m.Obstacles("t", sharding.ShardID(r.shardsOn("")[0])).Blocked, `hard Limit "memory"`)
 
-			r.failOver() // the new leader has no figures at first
+			r.failOver()
 			r.runWithin(time.Minute)
 			r.join("w4")
 			r.runWithin(time.Second)

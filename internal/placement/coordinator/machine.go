@@ -328,6 +328,7 @@ func (m *Machine) committed(ev Committed) {
 		}
 		if r.Code == "" {
 			m.trackLongerTTL(ev.Entry)
+			recallRestored(m, ev.Entry)
 			if c := ev.Entry.SetMinReplicas; c != nil {
 				m.run(m.state.Type(c.Type)).scheduler.ReviewStandbys()
 			} else if t := m.state.Type(reshardedBy(ev.Entry)); t != nil && reshardEnded(t) {
@@ -426,6 +427,7 @@ func (m *Machine) drive() {
 		m.driveSplits(r, t)
 		m.driveSets(r, t)
 		m.driveTerms(r, t)
+		storeFigures(m, r, t)
 		r.scheduler.Drive()
 	}
 	m.driveStarts()

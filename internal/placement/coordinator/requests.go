@@ -138,6 +138,8 @@ func (m *Machine) entryFor(req Request) (*protocol.Entry, Result) {
 		return &protocol.Entry{Kind: protocol.KindSetRule, SetRule: &q.Body}, Result{}
 	case SetWorkerSetting:
 		return workerSettingEntry(m.state, q)
+	case RestoreFigures:
+		return q.entry(), Result{}
 	case RecoverShard:
 		return m.recover(q)
 	}

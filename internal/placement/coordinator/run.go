@@ -23,6 +23,7 @@ type run struct {
 	monitoring monitoring
 	streak     failureStreak
 	reading    reading
+	storing    storing
 
 	started   []protocol.ShardEpoch // confirmed; their handovers can be forgotten
 	confirmed map[uint32]sharding.Epoch

@@ -56,7 +56,7 @@ func (w WorkerLoads) HardLimits(slot uint32) (limits []HardLimit) {
 	if w.run == nil {
 		return nil
 	}
-	for term, most := range w.run.scheduler.Rules().HardLimitsOf(w.t.Cluster().MemberAt(slot)) {
+	for term, most := range w.run.scheduler.Constraints().HardLimitsOf(w.t.Cluster().MemberAt(slot)) {
 		used, counted := w.usedOf(term, slot)
 		if counted && most != math.MaxUint64 && len(limits) < maxShownLimits {
 			limits = append(limits, HardLimit{Of: term.Of, Used: used, Most: most})

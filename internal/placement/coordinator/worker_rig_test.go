@@ -34,6 +34,8 @@ type workerRig struct {
 	input    *pluginapi.Snapshot // of the last strategy call
 	notes    []Note
 
+	figureEntries int // of kind StoreFigures
+
 	stoppedClock bool // the time of day stands still
 	digests      bool // workers send them where they can
 }
@@ -107,6 +109,9 @@ func (r *workerRig) do(ev Event) []Command {
 		}
 		if p.Entry.BeginPass != nil {
 			r.passes++
+		}
+		if p.Entry.StoreFigures != nil {
+			r.figureEntries++
 		}
 	}
 	for _, ask := range of[AskStrategy](all) {

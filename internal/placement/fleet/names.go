@@ -36,7 +36,7 @@ func (f *Fleet) Label(i uint32) string {
 }
 
 // followItem forgets what was known of a number's last name. New data may be the repair of a bad shard, so it ends the
-// backoff. A quarantine still needs its trial.
+// backoff, and its load is measured anew. A quarantine still needs its trial.
 func (f *Fleet) followItem(i uint32) {
 	old, it := f.shards.items[i], f.t.Item(i)
 	f.shards.items[i] = it
@@ -51,6 +51,8 @@ func (f *Fleet) followItem(i uint32) {
 	case !bytes.Equal(it.Data, old.Data):
 		delete(f.shards.failures, i)
 		f.shards.ranAt[i] = 0
+		f.ForgetLoad(i)
+		f.loads.ForgetMetrics(f.t, i)
 		if d := f.shards.deaths[i]; d != nil {
 			d.delay = 0
 		}

@@ -22,6 +22,7 @@ type column struct {
 	name    string
 	values  []protocol.Figure // by shard, or protocol.NoFigure
 	namedAt sharding.Instant  // by a report or a backup
+	review  review            // see stored.go
 }
 
 func unmeasured(n int) []protocol.Figure {
@@ -69,7 +70,8 @@ func (r *report) enterMetrics() {
 	for _, t := range r.state.AllTypes() {
 		loads := r.of(t)
 		loads.metrics = slices.DeleteFunc(loads.metrics, func(c *column) bool {
-			return r.now.Sub(c.namedAt) > columnExpiry && !c.describesWaiting(t)
+			isConfigured := t.HasWorkers() && c.isStored(t) // the log drops it with the setting
+			return r.now.Sub(c.namedAt) > columnExpiry && !isConfigured && !c.describesWaiting(t)
 		})
 		for _, c := range loads.metrics {
 			r.enterColumn(t, c, listed[c])
@@ -83,8 +85,10 @@ func (r *report) enterColumn(t *metadata.Type, c *column, m *protocol.Metric) {
 	if m != nil && m.Complete {
 		unlisted = 0
 	}
+	// Under a hard limit, the last figure stands until the owner has measured another.
+	keepsLast := m != nil && !m.Complete && c.isStored(t)
 	for i := range t.UnorderedShardsOf(r.slot) { // unordered: each is entered alone
-		if serves(i) && !r.justMoved(t, sharding.ShardID(i), grants[i]) {
+		if !keepsLast && serves(i) && !r.justMoved(t, sharding.ShardID(i), grants[i]) {
 			c.values[i] = unlisted
 		}
 	}
@@ -98,19 +102,23 @@ func (r *report) enterColumn(t *metadata.Type, c *column, m *protocol.Metric) {
 	}
 }
 
-// restoreMetrics takes from a backup the values that are unknown.
+// restoreMetrics takes from a backup the values that are unknown. It skips stored metrics, since it may have figures
+// that the log has forgotten since.
 func (lt *Table) restoreMetrics(now sharding.Instant, metrics []protocol.Metric) {
 	for k := range metrics {
 		t, c := lt.columnOf(&metrics[k], now)
+		if c == nil || c.isStored(t) {
+			continue
+		}
 		for j, s := range metrics[k].Shards {
-			if c != nil && uint32(s.Shard) < t.NumShards() && c.values[s.Shard] == protocol.NoFigure {
+			if uint32(s.Shard) < t.NumShards() && c.values[s.Shard] == protocol.NoFigure {
 				c.values[s.Shard] = metrics[k].Figure(j)
 			}
 		}
 	}
 }
 
-// ForgetMetrics makes the metrics of a shard unknown.
+// ForgetMetrics makes the metrics of a shard unknown. The stored ones follow.
 func (lt *Table) ForgetMetrics(t *metadata.Type, shard uint32) {
 	for _, c := range lt.of(t).metrics {
 		c.values[shard] = protocol.NoFigure

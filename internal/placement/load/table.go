@@ -5,8 +5,9 @@
 // leader starts empty. It learns from the next reports, and from figures that its predecessor sent to other nodes
 // with lease acknowledgements ([Table.Backup]).
 //
-// Load guides placement, but not leases or the choice of a replica at failover. It is not in the Raft log, so no edit
-// here needs a cluster version.
+// Load guides placement, but not leases or the choice of a replica at failover. Only the figures under a hard limit
+// are in the Raft log (stored.go).
+//
 // These terms are from package metadata. A type is a set of shards. An entity is an object of the application, stored
 // as rows. A member is one process of a node, a slot is its number, and a server is a participant in Raft. A grant
 // gives a shard an owner, under an epoch that counts up from BaseEpoch; the shard's age counts from it. A Homed shard

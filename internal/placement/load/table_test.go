@@ -31,11 +31,12 @@ type cluster struct {
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{Table: NewTable(metadata.NewState(metadata.Mutations{})), t: t, now: sharding.Instant(time.Hour)}
 	c.apply(protocol.Entry{Kind: protocol.KindCreateCluster, CreateCluster: &protocol.CreateCluster{
-		ClusterID: sharding.Incarnation{1}, Settings: protocol.Settings{LeaseTTL: 1000},
+		ClusterID: sharding.Incarnation{1}, Settings: protocol.Settings{LeaseTTL: 1000}, Version: protocol.Version,
 	}})
 	for _, who := range []sharding.Member{a, b} {
 		c.apply(protocol.Entry{Kind: protocol.KindRegister, Register: &protocol.RegisterNode{
-			Member: who, Regions: []protocol.RegionInfo{{Type: "t", NumShards: 2, Hosts: true}},
+			Member: who, Info: protocol.NodeInfo{MaxWire: protocol.Version},
+			Regions: []protocol.RegionInfo{{Type: "t", NumShards: 2, Hosts: true}},
 		}})
 	}
 	c.typ = c.state.Type("t")

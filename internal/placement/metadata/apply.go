@@ -102,6 +102,8 @@ func (s *State) apply(e *protocol.Entry) Result {
 		return applyTo(s, e.EditNames.Type, (*Type).applyEditNames, e.EditNames)
 	case protocol.KindSetWorkerSetting:
 		return s.applySetWorkerSetting(e.SetWorkerSetting)
+	case protocol.KindStoreFigures:
+		return storeFigures(s, e.StoreFigures)
 	case protocol.KindSettleTTL:
 		return s.applySettleTTL(e.SettleTTL)
 	case protocol.KindActivateVersion:

@@ -175,6 +175,7 @@ func (t *Type) applyEditNames(e *protocol.EditNames) Result {
 		t.names.declarations.follow(nil, it.Load)
 		t.touch(i)
 	}
+	storeMeasured(t, e.Measured)
 	return Result{}
 }
 
@@ -187,6 +188,9 @@ func (t *Type) followEdit(i uint32, old *Item) {
 	it, owner, why := t.items[i], t.owner[i], ""
 	if it.Deleted {
 		delete(t.pins, i)
+	}
+	if it.Deleted || !bytes.Equal(it.Data, old.Data) {
+		forgetFigures(t, i)
 	}
 	if !t.MayHold(i, t.target[i]) {
 		t.target[i] = 0

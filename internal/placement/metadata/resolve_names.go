@@ -67,6 +67,7 @@ func (s *State) ResolveEdit(e protocol.EditNames, o protocol.EditOptions) (*prot
 		return nil, EditCounts{}, r
 	}
 	entry, counts := t.differences(items)
+	entry.Measured = e.Measured
 	if counts.Created+counts.Changed+counts.Deleted == 0 {
 		return nil, counts, Result{}
 	}

@@ -129,6 +129,8 @@ type typeForm struct {
 	Workers  *workerState     `cbor:"41,keyasint,omitempty" since:"13"`
 	Items    []byShard[*Item] `cbor:"42,keyasint,omitempty" since:"14"`
 	Starting []uint32         `cbor:"43,keyasint,omitempty" since:"14"`
+
+	Measured []metricForm `cbor:"44,keyasint,omitempty" since:"15"`
 }
 
 // byShard is an element of a map from shards, which snapshots store as a sorted list.
@@ -266,6 +268,7 @@ func (t *Type) form() typeForm {
 		ExternalState: t.externalState,
 		Workers:       t.workers,
 		Starting:      sortedKeys(t.starting),
+		Measured:      metricForms(t),
 
 		Persistence: t.persistence,
 		Database:    t.database,
@@ -423,7 +426,7 @@ func (f *typeForm) restore(slots, stores uint32) (*Type, error) {
 	t.rules, t.parsed = f.Rules, parsed
 	err = cmp.Or(err, t.restoreResharding(f.Reshard), fillByShard(t, t.fenced, f.Fenced),
 		fillByShard(t, t.handovers, f.Handovers), fillByShard(t, t.pins, f.Pins), fillByShard(t, t.reasons, f.Reasons))
-	err = cmp.Or(err, t.restoreItems(f.Items))
+	err = cmp.Or(err, t.restoreItems(f.Items), restoreMetrics(t, f.Measured))
 	for _, i := range f.Starting {
 		t.starting[i] = struct{}{}
 	}

@@ -102,6 +102,7 @@ type Type struct {
 	projections   protocol.Projections   // secondary indexes of entities, and feeds; replaced as a whole
 	lostAt        uint64                 // when it last lost writes: see noteLoss
 	workers       *workerState           // nil unless it is a worker type; replaced, never changed
+	measured      []storedMetric         // see figures.go
 
 	// These slices, the columns, have an element for each shard. A change to one must be followed by touch.
 	state     []protocol.ShardState // never Waiting, which Record derives

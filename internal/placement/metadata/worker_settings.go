@@ -25,6 +25,7 @@ func (t *Type) setWorkerSettings(s protocol.WorkerSettings) {
 	next := *t.workers
 	next.Settings = s
 	t.workers, t.nodes = &next, nil
+	dropRemovedMetrics(t)
 }
 
 // CheckWorkerSetting returns a type and the settings that it would have, or nil and the refusal.

@@ -31,6 +31,8 @@ type Cluster interface {
 	PutNames(ctx context.Context, p NamesPage) error
 	// PutPins returns once the log has the pins of a page that fit the cluster.
 	PutPins(ctx context.Context, p PinsPage) error
+	// PutFigures returns once the log has the figures of a page, if they fit the cluster.
+	PutFigures(ctx context.Context, p FiguresPage) error
 	// Home gives the record of a shard. It has a shard placed that has no home.
 	Home(p journal.Place) protocol.ShardRecord
 	// Ask brings a request to the Owner of a node.
@@ -65,6 +67,8 @@ type Survey struct {
 	Lists []List `cbor:"17,keyasint,omitempty"`
 	Pins  []Pins `cbor:"18,keyasint,omitempty"`
 	Held  bool   `cbor:"19,keyasint,omitempty"`
+
+	Figures []Figures `cbor:"20,keyasint,omitempty"`
 
 	separate []sharding.TypeName // for Head.Separate
 	// now is the time of the Clock when the survey was made, in ms since 1970.

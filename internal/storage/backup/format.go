@@ -94,6 +94,8 @@ type Head struct {
 	HasLog bool `cbor:"20,keyasint,omitempty"`
 	// Held is set if a restore was holding the cluster, which may therefore be a drill.
 	Held bool `cbor:"21,keyasint,omitempty"`
+	// Figures are those of numbered shards under a hard limit. An older release ignores them.
+	Figures []Figures `cbor:"22,keyasint,omitempty"`
 }
 
 // minVersion returns the cluster version that a restore needs, so that no rollback meets rows that it cannot read.

@@ -38,6 +38,8 @@ type Name struct {
 	protocol.NamedShard
 	Paused bool            `cbor:"8,keyasint,omitempty"`
 	Pin    sharding.NodeID `cbor:"9,keyasint,omitempty"`
+	// Measured has its stored figures. An older release ignores them.
+	Measured protocol.DeclaredLoad `cbor:"10,keyasint,omitempty"`
 }
 
 // HasNames reports whether one of the backup's lists is not empty.
@@ -77,7 +79,8 @@ func namesOf(state *metadata.State) map[sharding.TypeName][]Name {
 	for _, t := range state.AllTypes() {
 		for i, it := range t.Items() {
 			if it != nil && !it.Deleted {
-				names[t.Name()] = append(names[t.Name()], Name{it.NamedShard, it.Paused, t.RequestedPin(uint32(i))})
+				name := Name{it.NamedShard, it.Paused, t.RequestedPin(uint32(i)), measuredLoad(t, uint32(i))}
+				names[t.Name()] = append(names[t.Name()], name)
 			}
 		}
 	}
@@ -184,7 +187,7 @@ func (r *Reader) readLists() error {
 				size += n.ListedSize()
 				_, badRule := protocol.ParseNameRule(n.Require)
 				if badRule != nil || n.Name == "" || len(n.Name) > protocol.MaxShardName ||
-					len(n.Data) > protocol.MaxShardData || n.Load.Check() != nil {
+					len(n.Data) > protocol.MaxShardData || n.Load.Check() != nil || n.Measured.Check() != nil {
 					err = errors.New("one of its names is invalid")
 				}
 			}

@@ -109,6 +109,9 @@ func (p NamesPage) plan(state *metadata.State) (edit protocol.EditNames, pins []
 		if isNew {
 			edit.Put = append(edit.Put, n.NamedShard)
 		}
+		if isNew && len(n.Measured) > 0 && state.Version() >= protocol.VersionOfStoredFigures {
+			edit.Measured = append(edit.Measured, protocol.MeasuredName{Name: n.Name, Figures: n.Measured})
+		}
 		if isNew && n.Paused {
 			edit.Pause = append(edit.Pause, n.Name)
 		}

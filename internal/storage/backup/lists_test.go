@@ -16,8 +16,10 @@ func headWithLists(lists ...List) Head {
 	return h
 }
 
+var someFigures = protocol.DeclaredLoad{{Metric: "heap", Value: 7}}
+
 var someList = List{Type: "camera", Count: 1, Names: []Name{
-	{protocol.NamedShard{Name: "gate", Data: []byte("1"), Require: "gpu"}, true, "w1"},
+	{protocol.NamedShard{Name: "gate", Data: []byte("1"), Require: "gpu"}, true, "w1", someFigures},
 }}
 
 // The command rewrites a backup to apply purges.

@@ -45,7 +45,11 @@ func (r *restore) run(ctx context.Context) error {
 	}
 	r.id = at
 	if at.Stage == protocol.RestoreFilling {
-		if err = r.askEmpty(ctx, Survey{Types: r.types}, doSeal); err == nil {
+		err = r.fillFigures(ctx) // before the seals, which have shards placed
+		if err == nil {
+			err = r.askEmpty(ctx, Survey{Types: r.types}, doSeal)
+		}
+		if err == nil {
 			err = r.fill(ctx)
 		} else if hasState(err) {
 			err = cmp.Or(r.abandon(ctx, at), err)

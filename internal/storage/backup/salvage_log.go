@@ -110,7 +110,7 @@ func (s *Salvage) UseLog(defaultTTL time.Duration, modules ModuleSource) {
 	}
 	state, h := s.log.State, &s.fromLog
 	h.Settings, h.Latest, h.Pins = settingsOf(state, defaultTTL), latestTime(state), pinsOf(state)
-	h.Held = state.Held()
+	h.Held, h.Figures = state.Held(), figuresOf(state)
 	h.Strategies = strategiesOf(state)
 	addModules(h.Strategies, modules, func(g Strategy, err error) {
 		s.warnf("the backup lacks the module of %s for %s (%v): swap it in before the restore",

@@ -39,6 +39,7 @@ func (c scoped) Survey(ctx context.Context) (Survey, error) {
 	v.Settings = slices.DeleteFunc(v.Settings, func(s Setting) bool { return outside(s.Type) })
 	v.Strategies = slices.DeleteFunc(v.Strategies, func(s Strategy) bool { return outside(s.Type) })
 	v.Pins = slices.DeleteFunc(v.Pins, func(p Pins) bool { return outside(p.Type) })
+	v.Figures = slices.DeleteFunc(v.Figures, func(f Figures) bool { return outside(f.Type) })
 	v.Unverified, v.Removed = slices.DeleteFunc(v.Unverified, outside), slices.DeleteFunc(v.Removed, outside)
 	v.separate = c.scope.Except
 	switch {

@@ -32,6 +32,7 @@ const (
 	callPutNames    = "backup.put/1"     // backup.NamesPage → nothing; to the leader
 	callPutPins     = "backup.pins/1"    // backup.PinsPage → nothing; to the leader, from cluster version 15
 	callUndo        = "backup.undo/1"    // backup.undoRequest → nothing; likewise
+	callPutFigures  = "backup.figures/1" // backup.FiguresPage → nothing; likewise
 )
 
 // onlyRestore asks for a Survey with nothing but its Restore.
@@ -100,6 +101,7 @@ func NewService(
 	mux.Handle(callNames, rpc.Decoded(s.serveNames))
 	mux.Handle(callPutNames, rpc.Decoded(s.servePutNames))
 	mux.Handle(callPutPins, rpc.Decoded(s.servePutPins))
+	mux.Handle(callPutFigures, rpc.Decoded(s.servePutFigures))
 	mux.Handle(callUndo, rpc.Decoded(s.serveUndo))
 	mux.Handle(callKinds, s.serveKinds)
 	return s
@@ -264,6 +266,7 @@ func (s *Service) serveSurvey(ctx context.Context, _ transport.Peer, body []byte
 			v.Settings, v.Latest = settingsOf(state, s.lease.TTL()), latestTime(state)
 			v.Held = state.Held()
 			v.Strategies, v.Pins = strategiesOf(state), pinsOf(state)
+			v.Figures = figuresOf(state)
 		}
 	})
 	if v == nil { // the server has closed

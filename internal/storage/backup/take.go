@@ -91,7 +91,7 @@ func (v Survey) head() Head {
 		ID: sharding.NewIncarnation(), Began: v.now, Types: v.Types, Omitted: v.Removed,
 		Cluster: v.Cluster, Settings: v.Settings, Separate: v.separate, Latest: v.Latest, Version: v.Version,
 		Held: v.Held,
-		Pins: v.Pins,
+		Pins: v.Pins, Figures: v.Figures,
 	}
 }
 

@@ -69,6 +69,7 @@ func (w *world) isAnyShardDue(dueSince map[ShardKey]int64) (due bool) {
 				waiting = append(waiting, t.Name())
 			}
 			key := ShardKey{t.Name(), sharding.ShardID(i)}
+			why = cmp.Or(why, w.judgeStoredSize(t, i))
 			if why == "" {
 				delete(dueSince, key)
 				continue
@@ -89,6 +90,19 @@ func (w *world) isAnyShardDue(dueSince map[ShardKey]int64) (due bool) {
 		w.noteFeature(t, featureWaiting)
 	}
 	return false
+}
+
+// judgeStoredSize says what is wrong with the log's size of a shard under a hard limit. It must be the true one, and
+// may be missing only if the shard has no owner.
+func (w *world) judgeStoredSize(t *metadata.Type, shard uint32) (why string) {
+	if !t.HasWorkers() || termsInForce(t).size == 0 {
+		return ""
+	}
+	stored, size := metadata.StoredFigures(t, sizeMetric).Of(shard), protocol.FigureOf(float64(w.sizeOf(shard)))
+	if stored == size || stored == protocol.NoFigure && t.Owner(shard) == 0 {
+		return ""
+	}
+	return "has the size " + size.String() + ", and the log says " + stored.String()
 }
 
 func settleBound(t *metadata.Type) time.Duration {
@@ -211,9 +225,12 @@ func (w *world) totalSize(shards []uint32) (total int) {
 	return total
 }
 
-// assumedSize returns the most that a leader may take a waiting shard for. Only an owner reports a size, so the leader
-// may lack it, and use the mean of those that it has: of all running shards, and of any others.
+// assumedSize returns the most that a leader may take a waiting shard for. Only an owner reports a size, so the log
+// may lack it. The leader then uses the mean of those that it has: of all running shards, and of any others.
 func (w *world) assumedSize(t *metadata.Type, shard uint32) int {
+	if metadata.StoredFigures(t, sizeMetric).Of(shard) != protocol.NoFigure {
+		return w.sizeOf(shard)
+	}
 	var known []uint32
 	var others []int
 	for i := range t.NumShards() {
