@@ -29,10 +29,35 @@ func (c *cluster) balancedText() string {
 			return "waiting to see whether a change in traffic lasts"
 		}
 	}
+	if exception := c.exceptionText(); exception != "" {
+		return "balanced: as far as possible, since " + exception
+	}
 	if c.unit[count] > 0 {
 		return "balanced: load is too low to measure well, so shard counts are considered too"
 	}
 	return "balanced: every node is near its share of traffic and bytes"
+}
+
+// exceptionText names load that is above its node's fair share, and that the shares leave out because no move can
+// spread it. It returns "" if there is none.
+func (c *cluster) exceptionText() string {
+	for _, r := range measured {
+		var worst *node
+		for _, n := range c.nodes {
+			if c.surplus(r, n) > n.slack[r] && (worst == nil || c.peak(r, n) > c.peak(r, worst)) {
+				worst = n
+			}
+		}
+		if worst != nil {
+			return "a shard on " + c.name(worst) + " alone exceeds any node's share of " + c.resourceName(r)
+		}
+	}
+	for _, n := range c.nodes {
+		if n.overloadedByPins {
+			return "the shards that are pinned to " + c.name(n) + " exceed its share"
+		}
+	}
+	return ""
 }
 
 // taskText describes a deviation, as in "a has 140% of its share of traffic".
