@@ -32,7 +32,7 @@ func newDriver(w *Worker) *driver {
 func (d *driver) intercept(command holder.Command) bool {
 	switch c := command.(type) {
 	case holder.Send:
-		c.Call.Load = d.worker.load(c.Running)
+		d.worker.addLoad(&c.Call, c.Running)
 		d.pending = &c
 	case holder.Wait:
 	default:

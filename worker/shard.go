@@ -32,6 +32,7 @@ type Shard struct {
 	finished bool                          // Handle has returned, or OnChange has without it
 	err      error                         // why it has failed
 	load     [workerapi.MaxMetrics]float64 // by the index in worker.metrics
+	measured [workerapi.MaxMetrics]bool    // likewise: load has been set
 }
 
 // ID returns the number of the shard.
@@ -111,13 +112,14 @@ func (s *Shard) Held() bool {
 	return w.shards[s.ID()] == s && s.Epoch() != 0 && w.holder.Held(s.grant, w.now())
 }
 
-// SetLoad sets the current value of one of the type's load.metrics, which every later renewal reports. A worker can
-// report four metrics, with values from 0 to 4,294,967,294. Anything else is ignored, and logged once.
+// SetLoad sets the current value of one of the type's load.metrics, which every later renewal reports. Until then,
+// the shard's load is unknown, so set 0 for an idle one. A worker can report four metrics, with values from 0 to 1e13.
+// Anything else is ignored, and logged once.
 func (s *Shard) SetLoad(metric string, value float64) {
 	if !s.setLoad(metric, value) {
 		s.worker.badMetric.Do(func() {
 			s.worker.log.Warn("a load is ignored: want at most 4 metrics with printable names, and values from 0 to "+
-				"4294967294", "metric", metric, "value", value)
+				"1e13", "metric", metric, "value", value)
 		})
 	}
 }
@@ -137,28 +139,33 @@ func (s *Shard) setLoad(metric string, value float64) bool {
 		}
 		w.metrics = append(w.metrics, metric)
 	}
-	s.load[slices.Index(w.metrics, metric)] = value
+	m := slices.Index(w.metrics, metric)
+	s.load[m] = value
+	s.measured[m] = true
 	return true
 }
 
 // The rest of this file requires worker.mu, except for release.
 
-// load returns the load of a call.
-func (w *Worker) load(running []workerapi.Grant) map[string][]float64 {
+// addLoad adds the load of some running shards to a call.
+func (w *Worker) addLoad(call *workerapi.Call, running []workerapi.Grant) {
 	if len(running) == 0 {
-		return nil
+		return
 	}
-	load := make(map[string][]float64, len(w.metrics))
+	call.Load = make(map[string][]float64, len(w.metrics))
+	call.Unmeasured = make(map[string][]uint32, len(w.metrics))
 	for m, metric := range w.metrics {
-		values := make([]float64, len(running))
+		values, unmeasured := make([]float64, len(running)), []uint32{}
 		for k, g := range running {
-			if s := w.shards[sharding.ShardID(g.Shard())]; s != nil { // nil while it waits for a restart
+			s := w.shards[sharding.ShardID(g.Shard())] // nil while it waits for a restart
+			if s != nil && s.measured[m] {
 				values[k] = s.load[m]
+			} else {
+				unmeasured = append(unmeasured, uint32(k))
 			}
 		}
-		load[metric] = values
+		call.Load[metric], call.Unmeasured[metric] = values, unmeasured
 	}
-	return load
 }
 
 func (w *Worker) start(c holder.Start) *Shard {

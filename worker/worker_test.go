@@ -228,7 +228,7 @@ func TestBrokenCallbacksCostNoRenewal(t *testing.T) {
 					return (*json.SyntaxError)(nil) // its Error panics
 				}
 				for _, metric := range []string{"", "a\n", strings.Repeat("x", 300), "a", "b", "c", "d", "e"} {
-					for _, value := range []float64{workerapi.MaxLoad, math.NaN(), math.Inf(1), -1, math.MaxUint32} {
+					for _, value := range []float64{workerapi.MaxLoad, math.NaN(), math.Inf(1), -1, 1e13 + 1} {
 						s.SetLoad(metric, value)
 					}
 				}

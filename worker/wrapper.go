@@ -24,6 +24,6 @@ func (w *Worker) forgetLoad() {
 	defer w.mu.Unlock()
 	w.metrics = nil
 	for _, s := range w.shards {
-		clear(s.load[:])
+		clear(s.measured[:])
 	}
 }

@@ -267,7 +267,9 @@ func (r *Run) observe(call *workerapi.Call) {
 	if at := slices.Index(call.Running, r.grant); at >= 0 && !r.returned {
 		r.ready, r.load = true, map[string]float64{}
 		for metric, values := range call.Load {
-			r.load[metric] = values[at]
+			if !slices.Contains(call.Unmeasured[metric], uint32(at)) {
+				r.load[metric] = values[at]
+			}
 		}
 	}
 	if !r.returned {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -17,7 +16,7 @@ import (
 )
 
 // MaxLoad is the largest value of a metric.
-const MaxLoad = math.MaxUint32 - 1
+const MaxLoad = 1e13
 
 const maxCapacity = 1_000_000
 
@@ -152,6 +151,14 @@ func (c *Call) checkLoad() error {
 		if n != len(c.Running) && c.Digest == "" {
 			return fmt.Errorf("metric %q has %d values: want one for each of the %d running shards", name, n,
 				len(c.Running))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Unmeasured)) {
+		values, reported := c.Load[name]
+		indexes := c.Unmeasured[name]
+		isOutside := func(k uint32) bool { return uint64(k) >= uint64(len(values)) }
+		if !reported || len(indexes) > len(values) || slices.ContainsFunc(indexes, isOutside) {
+			return fmt.Errorf("unmeasured %.64q: want distinct indexes of that metric's values in load", name)
 		}
 	}
 	return nil

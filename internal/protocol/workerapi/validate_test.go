@@ -48,6 +48,8 @@ var badFields = map[string]string{
 	`"digest":"a","state":"leaving"`:              "digest",
 	`"digest":"` + strings.Repeat("a", 65) + `"`:  "digest",
 	`"running":[[1,1]],"load":{"a":[]}`:           "one for each",
+	`"unmeasured":{"a":[]}`:                       "indexes",
+	`"load":{"a":[]},"unmeasured":{"a":[0]}`:      "indexes",
 	`"load":{"a":[],"b":[],"c":[],"d":[],"e":[]}`: "at most 4",
 	`"error":"` + strings.Repeat("a", 1025) + `"`: "shorten",
 }

@@ -86,6 +86,9 @@ type Call struct {
 	Unhealthy string `json:"unhealthy,omitempty" cbor:"12,keyasint,omitempty"`
 	// Load has, by metric, a current value for each of Running.
 	Load map[string][]float64 `json:"load,omitempty" cbor:"13,keyasint,omitempty"`
+	// Unmeasured has, by metric, the indexes in Load of the shards that have no value yet. A worker that leaves out a
+	// metric does not tell them from those whose value is 0.
+	Unmeasured map[string][]uint32 `json:"unmeasured,omitempty" cbor:"19,keyasint,omitempty" since:"15"`
 }
 
 // Reply is all that a worker has to know. If LeaseMS is 0, only State and Detail count.

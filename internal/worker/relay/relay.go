@@ -71,6 +71,8 @@ type Relay struct {
 	CutOff func() bool
 	// Check returns an error unless this node's map has a type as a worker type.
 	Check func(sharding.TypeName) error
+	// Activated reports whether the newest cluster version is active. If it is nil, that is assumed.
+	Activated func() bool
 
 	mu     sync.Mutex
 	queues map[sharding.TypeName]*queue // a type has one exactly while its goroutine runs
@@ -193,11 +195,14 @@ func (r *Relay) take(t sharding.TypeName, q *queue, last []*pending, repeat bool
 
 // sizeOf estimates the encoded size of a call.
 func sizeOf(c *workerapi.Call) int {
-	const fixed, grant, value = 256, 16, 9
+	const fixed, grant, value, index = 256, 16, 9, 3
 	size := fixed + len(c.Error) + len(c.Unhealthy) + min(len(c.Tags), 1)*workerapi.MaxTagText +
 		grant*(len(c.Running)+len(c.Busy)+len(c.Failed)+len(c.Preparing)+len(c.Prepared))
 	for _, values := range c.Load {
 		size += value * len(values)
+	}
+	for _, indexes := range c.Unmeasured {
+		size += index * len(indexes)
 	}
 	return size
 }
@@ -246,6 +251,9 @@ func (r *Relay) ask(t sharding.TypeName, calls []*pending) (replies []workerapi.
 	b := batch{Type: t, Calls: make([]workerapi.Call, len(calls))}
 	for k, p := range calls {
 		b.Calls[k] = *p.call
+		if r.Activated != nil && !r.Activated() {
+			b.Calls[k].Unmeasured = nil
+		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()

@@ -71,6 +71,7 @@ func (w *wrapper) checkHealth() error {
 // reportLoad runs the load command until ctx ends. While that fails, the load is unknown to the cluster.
 func (w *wrapper) reportLoad(ctx context.Context, member *worker.Worker) {
 	var metrics []string // all that it has printed since it last failed
+	var measured map[shardMetric]bool
 	var logged string
 	for wait.For(ctx, loadInterval) == nil {
 		shards := w.current()
@@ -87,16 +88,37 @@ func (w *wrapper) reportLoad(ctx context.Context, member *worker.Worker) {
 			if err.Error() != logged {
 				w.log.Error("the load command has failed, so the load is unknown", "error", err)
 			}
-			metrics, logged = nil, err.Error()
+			metrics, measured = nil, nil
+			logged = err.Error()
 			continue
 		}
 		logged = ""
-		for _, s := range shards {
-			for _, metric := range metrics {
-				s.SetLoad(metric, values[figure{s.Name(), metric}])
+		measured = setLoads(shards, metrics, values, measured)
+	}
+}
+
+// shardMetric is a metric of one run of a shard.
+type shardMetric struct {
+	shard  *worker.Shard
+	metric string
+}
+
+// setLoads sets the values that the command has printed, and returns what has been measured so far. A missing line
+// stands for 0, but only after the shard's first one.
+func setLoads(
+	shards []*worker.Shard, metrics []string, values map[figure]float64, before map[shardMetric]bool,
+) map[shardMetric]bool {
+	measured := map[shardMetric]bool{}
+	for _, s := range shards {
+		for _, metric := range metrics {
+			value, printed := values[figure{s.Name(), metric}]
+			if printed || before[shardMetric{s, metric}] {
+				s.SetLoad(metric, value)
+				measured[shardMetric{s, metric}] = true
 			}
 		}
 	}
+	return measured
 }
 
 // figure names one value of a load.
@@ -132,8 +154,8 @@ func parseLoad(output []byte, metrics []string, named bool) (map[figure]float64,
 		values[f] += value
 		inRange := value >= 0 && values[f] <= workerapi.MaxLoad // false for NaN
 		if f.shard == "" || badShard != nil || badValue != nil || !inRange {
-			return nil, nil, fmt.Errorf(`it has printed %.80q: want a shard, a metric and a value from 0 to %d, `+
-				`such as "7 cost 2.5"`, strings.TrimSpace(line), uint32(workerapi.MaxLoad))
+			return nil, nil, fmt.Errorf(`it has printed %.80q: want a shard, a metric and a value from 0 to 1e13, `+
+				`such as "7 cost 2.5"`, strings.TrimSpace(line))
 		}
 		if !slices.Contains(metrics, f.metric) {
 			metrics = append(metrics, f.metric)

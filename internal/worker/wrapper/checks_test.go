@@ -14,7 +14,7 @@ func TestParseLoad(t *testing.T) {
 
 	for _, bad := range []string{
 		"7", "7 5", "7 cost", "7 cost 1 2", "x cost 1", "-1 cost 1", "7 cost 2,5", "7 cost -1", "7 cost NaN",
-		"7 cost +Inf", "7 cost 4e9\n7 cost 4e9", "7 a 1\n7 b 1\n7 c 1\n7 d 1\n7 e 1",
+		"7 cost +Inf", "7 cost 6e12\n7 cost 6e12", "7 a 1\n7 b 1\n7 c 1\n7 d 1\n7 e 1",
 	} {
 		_, _, err := parseLoad([]byte(bad), nil, false)
 		require.Error(t, err, "%q", bad)

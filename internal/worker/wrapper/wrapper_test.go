@@ -174,6 +174,24 @@ func TestAHookAndItsChecksGetNamesAndData(t *testing.T) {
 	n.until(func(c workerapi.Call) bool { return slices.Equal(c.Load["cost"], []float64{2}) })
 }
 
+func TestAShardIsUnmeasuredUntilTheLoadCommandPrintsIt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits 15 s for the load command")
+	}
+	n := start(t, Config{Hook: true, Load: `echo x >>"$DIR/runs"; echo other cost 1
+		[ "$(wc -l <"$DIR/runs")" -ne 2 ] || cut -f1 | sed 's/$/ cost 2/'`}, `cat >/dev/null`)
+	n.list(true, 12, "null")
+	for _, want := range []struct {
+		value      float64
+		unmeasured []uint32
+	}{{0, []uint32{0}}, {2, nil}, {0, nil}} {
+		n.until(func(c workerapi.Call) bool {
+			return slices.Equal(c.Load["cost"], []float64{want.value}) &&
+				slices.Equal(c.Unmeasured["cost"], want.unmeasured)
+		})
+	}
+}
+
 func TestAnAbortBlamesNoLease(t *testing.T) {
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)

@@ -92,7 +92,8 @@ class Shard:
     def set_load(self, metric: str, value: float) -> None:
         """Sets the current value of one of the type's load.metrics, which every later renewal reports.
 
-        A worker can report four metrics, with values from 0 to 4,294,967,294. Anything else is ignored and logged.
+        Until then, the shard's load is unknown, so set 0 for an idle one. A worker can report four metrics, with
+        values from 0 to 1e13. Anything else is ignored and logged.
         """
         self._run.worker._set_load(self._run, metric, value)
 

@@ -428,7 +428,7 @@ class _DrivenWorker(Worker):
 
     def load(self, id: int) -> dict[str, float]:
         run = self._runs.get(id)
-        values = {metric: run.load.get(metric, 0.0) if run else 0.0 for metric in sorted(self._metrics)}
+        values = dict(sorted(run.load.items())) if run else {}
         return {metric: int(value) if value.is_integer() else value for metric, value in values.items()}
 
     def _move_clock(self) -> None:

@@ -38,7 +38,7 @@ QUIET_TIME = 10.0  # between two log lines about failed calls
 ECHO_TIME = 1.0  # a signal repeated so soon counts as the first: a parent may pass on what its group has got
 HEALTH_INTERVAL, HEALTH_TIMEOUT = 1.0, 5.0
 MIN_CHANGE_BACKOFF, MAX_CHANGE_BACKOFF = 0.1, 5.0
-MAX_METRICS, MAX_METRIC_NAME, MAX_LOAD = 4, 253, 2**32 - 2
+MAX_METRICS, MAX_METRIC_NAME, MAX_LOAD = 4, 253, 10**13
 LEAVE_TIMEOUT, PREPARE_LEAVE_TIMEOUT = 20.0, 360.0
 DAY = 86400
 
@@ -308,6 +308,10 @@ class Worker:
             case Send(call=call):
                 runs = [self._runs.get(id) for id, _ in command.running]  # None while it waits for a restart
                 call["load"] = {name: [run.load.get(name, 0) if run else 0 for run in runs] for name in self._metrics}
+                call["unmeasured"] = {
+                    name: [index for index, run in enumerate(runs) if not run or name not in run.load]
+                    for name in self._metrics
+                }
                 if not command.keeps_wait:
                     post(self._io, self._abandon, Wait)
                 post(self._io, self._replace_request, self._call, command)

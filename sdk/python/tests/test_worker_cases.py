@@ -355,7 +355,7 @@ class WorkerCasesTest(unittest.TestCase):
     def test_bad_loads_are_ignored(self) -> None:
         async def story(case: Case) -> None:
             await case.play(lease(5, run=[[1, 12]]), {"call": {"running": [[1, 12]]}})
-            bad = [("a", -1), ("a", float("nan")), ("a", 2**32), ("", 1), ("a\n", 1), ("\ud800", 1), ("a" * 254, 1)]
+            bad = [("a", -1), ("a", float("nan")), ("a", 2**44), ("", 1), ("a\n", 1), ("\ud800", 1), ("a" * 254, 1)]
             with self.assertLogs("drover") as logs:
                 for metric, value in bad + [(metric, 1) for metric in "bcdef"]:
                     case.handlers[0].shard.set_load(metric, value)

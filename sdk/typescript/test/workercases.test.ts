@@ -359,7 +359,7 @@ test("a handler that prepares cannot wait before it takes", async (t) => {
 
 test("bad loads are ignored, and logged once", async (t) => {
   const [runner, shard] = await running(t);
-  for (const value of [-1, Number.NaN, 2 ** 32]) shard.setLoad("a", value);
+  for (const value of [-1, Number.NaN, 2 ** 44]) shard.setLoad("a", value);
   for (const metric of ["", "a\n", "\ud800", "a".repeat(254), ..."bcdef"]) shard.setLoad(metric, 1);
   await runner.play({ call: { load: { b: [1], c: [1], d: [1], e: [1] } }, within_ms: 4000 });
   assert.equal(runner.lines.length, 1);

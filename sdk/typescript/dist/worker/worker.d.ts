@@ -75,8 +75,9 @@ export interface Shard {
     /** Reports whether a key belongs to the shard. A named shard contains only its name. */
     contains(key: string): boolean;
     /**
-     * Sets the current value of one of the type's load.metrics, which every later renewal reports. A worker can report
-     * four metrics, with values from 0 to 4,294,967,294. Anything else is ignored, and logged once.
+     * Sets the current value of one of the type's load.metrics, which every later renewal reports. Until then, the
+     * shard's load is unknown, so set 0 for an idle one. A worker can report four metrics, with values from 0 to 1e13.
+     * Anything else is ignored, and logged once.
      */
     setLoad(metric: string, value: number): void;
 }

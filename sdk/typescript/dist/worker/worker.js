@@ -22,7 +22,7 @@ const HEALTH_TIMEOUT_MS = 5000;
 const MIN_CHANGE_BACKOFF_MS = 100;
 const MAX_CHANGE_BACKOFF_MS = 5000;
 const MAX_METRICS = 4;
-const MAX_LOAD = 2 ** 32 - 2;
+const MAX_LOAD = 1e13;
 const LEAVE_TIMEOUT_MS = 20_000;
 const PREPARE_LEAVE_TIMEOUT_MS = 360_000;
 const DAY_MS = 86_400_000;
@@ -112,7 +112,7 @@ export class Worker {
         this.#driver?.attach({
             step: (event) => this.#step(event),
             next: () => this.#holder.next(),
-            load: (id) => Object.fromEntries([...this.#metrics].map((m) => [m, this.#runs.get(id)?.load.get(m) ?? 0])),
+            load: (id) => Object.fromEntries(this.#runs.get(id)?.load ?? []),
         });
     }
     /**
@@ -340,10 +340,13 @@ export class Worker {
     // Requests.
     async #call({ seq, node, cluster, report, keepsWait }) {
         const { name, address, zone, tags, capacity } = this.#options; // the node checks these
-        const values = (metric) => report.running.map(([id]) => this.#runs.get(id)?.load.get(metric) ?? 0);
-        const load = Object.fromEntries([...this.#metrics].map((metric) => [metric, values(metric)]));
+        const loads = report.running.map(([id]) => this.#runs.get(id)?.load);
+        const byMetric = (of) => Object.fromEntries([...this.#metrics].map((m) => [m, of(m)]));
+        const load = byMetric((metric) => loads.map((values) => values?.get(metric) ?? 0));
+        const unmeasured = byMetric((metric) => loads.flatMap((values, index) => (values?.has(metric) ? [] : [index])));
         const running = report.digest ? [] : report.running;
-        const body = JSON.stringify({ name, id: this.#id, address, zone, tags, capacity, ...report, running, load });
+        const identity = { name, id: this.#id, address, zone, tags, capacity };
+        const body = JSON.stringify({ ...identity, ...report, running, load, unmeasured });
         if (!keepsWait)
             this.#requests.get("GET")?.cancel("abandoned");
         const { result, peer, ...answer } = await this.#exchange(node, cluster, {

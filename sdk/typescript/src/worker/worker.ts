@@ -25,7 +25,7 @@ const HEALTH_TIMEOUT_MS = 5000;
 const MIN_CHANGE_BACKOFF_MS = 100;
 const MAX_CHANGE_BACKOFF_MS = 5000;
 const MAX_METRICS = 4;
-const MAX_LOAD = 2 ** 32 - 2;
+const MAX_LOAD = 1e13;
 const LEAVE_TIMEOUT_MS = 20_000;
 const PREPARE_LEAVE_TIMEOUT_MS = 360_000;
 const DAY_MS = 86_400_000;
@@ -115,8 +115,9 @@ export interface Shard {
   /** Reports whether a key belongs to the shard. A named shard contains only its name. */
   contains(key: string): boolean;
   /**
-   * Sets the current value of one of the type's load.metrics, which every later renewal reports. A worker can report
-   * four metrics, with values from 0 to 4,294,967,294. Anything else is ignored, and logged once.
+   * Sets the current value of one of the type's load.metrics, which every later renewal reports. Until then, the
+   * shard's load is unknown, so set 0 for an idle one. A worker can report four metrics, with values from 0 to 1e13.
+   * Anything else is ignored, and logged once.
    */
   setLoad(metric: string, value: number): void;
 }
@@ -206,7 +207,7 @@ export class Worker {
     this.#driver?.attach({
       step: (event) => this.#step(event),
       next: () => this.#holder.next(),
-      load: (id) => Object.fromEntries([...this.#metrics].map((m) => [m, this.#runs.get(id)?.load.get(m) ?? 0])),
+      load: (id) => Object.fromEntries(this.#runs.get(id)?.load ?? []),
     });
   }
 
@@ -418,10 +419,13 @@ export class Worker {
 
   async #call({ seq, node, cluster, report, keepsWait }: Extract<Command, { kind: "send" }>): Promise<void> {
     const { name, address, zone, tags, capacity } = this.#options; // the node checks these
-    const values = (metric: string) => report.running.map(([id]) => this.#runs.get(id)?.load.get(metric) ?? 0);
-    const load = Object.fromEntries([...this.#metrics].map((metric) => [metric, values(metric)]));
+    const loads = report.running.map(([id]) => this.#runs.get(id)?.load);
+    const byMetric = (of: (name: string) => number[]) => Object.fromEntries([...this.#metrics].map((m) => [m, of(m)]));
+    const load = byMetric((metric) => loads.map((values) => values?.get(metric) ?? 0));
+    const unmeasured = byMetric((metric) => loads.flatMap((values, index) => (values?.has(metric) ? [] : [index])));
     const running = report.digest ? [] : report.running;
-    const body = JSON.stringify({ name, id: this.#id, address, zone, tags, capacity, ...report, running, load });
+    const identity = { name, id: this.#id, address, zone, tags, capacity };
+    const body = JSON.stringify({ ...identity, ...report, running, load, unmeasured });
     if (!keepsWait) this.#requests.get("GET")?.cancel("abandoned");
     const { result, peer, ...answer } = await this.#exchange(node, cluster, {
       method: "POST",
