@@ -61,6 +61,10 @@ func policyInput(r *rand.Rand) (*pluginapi.Snapshot, []uint32) {
 		for _, name := range policyMetrics {
 			s.Load.Metrics = append(s.Load.Metrics, pluginapi.ShardMetric{Name: name, Values: column()})
 		}
+		for k := 0; s.Seed%2 == 1 && k < len(policyMetrics); k++ { // they differ, to show which a language reads
+			m := &s.Load.Metrics[k]
+			m.Scaled, m.Scale = s.Load.Metrics[(k+1)%len(policyMetrics)].Values, 10_000
+		}
 	}
 	return s, shards
 }

@@ -17,6 +17,8 @@ import (
 //
 // Records serve to try other strategies too, so they keep the whole input, and a replay narrows it again. Only a large
 // input is recorded as it was sent, because encoding and hashing all of it would cost more than the call.
+//
+// The fractions of metrics are the reverse: only a strategy that asks gets them, in any call and in its records.
 
 const (
 	// largeInput is the estimated size from which a record is partial, in bytes.
@@ -29,6 +31,7 @@ const (
 type declared struct {
 	reads      *pluginapi.Parts // nil: all
 	memory     uint64           // as its inputs state it; 0 unless it has declared what it reads
+	fractions  bool             // it has asked for the scaled figures of metrics
 	mostShards int
 	fixed      bool      // the fields above may no longer be written, because calls read them
 	wholeAt    *sync.Map // has the time of each type's last large record with the whole input
@@ -46,6 +49,7 @@ func (s *Strategy) declare(d pluginapi.Declaration) {
 	l := s.limits.WithDefaults()
 	if d.Reads != nil && (s.wasm == nil || s.wasm.mod.search == nil) { // those of a policy follow from its terms
 		s.reads, s.memory = pluginapi.PartsOf(d.Reads...), uint64(l.MemoryPages)*PageBytes
+		s.fractions = slices.Contains(d.Reads, pluginapi.PartFractions)
 	}
 	if s.limits.Fuel == 0 && l.MemoryPages >= DefaultMemoryPages && l.Budget >= DefaultBudget {
 		s.mostShards = d.MostShards
@@ -70,11 +74,30 @@ func (s *Strategy) encode(sc *scratch) {
 	}
 	// Without a memory limit, the input is not from a host that knows declarations. A policy derives its own inputs.
 	sc.narrowed = s.reads != nil && snap.Memory != 0 && !rec.Partial && s.native == nil
+	if !s.fractions && snap.Load.HasFractions() { // the record is that of another strategy
+		dropFractions(snap)
+		sc.narrowed = s.native == nil
+	}
 	if sc.narrowed {
 		sc.derived = s.reads.AppendInput(sc.derived[:0], rec.Op, snap, sc.shards)
 	}
 	*snap = s.reads.NarrowShards(snap)
 }
+
+// dropFractions leaves only the whole numbers of metrics. It does not change the caller's columns.
+func dropFractions(snap *pluginapi.Snapshot) {
+	if !snap.Load.HasFractions() {
+		return
+	}
+	metrics := make([]pluginapi.ShardMetric, len(snap.Load.Metrics))
+	for k, m := range snap.Load.Metrics {
+		metrics[k] = pluginapi.ShardMetric{Name: m.Name, Values: m.Values}
+	}
+	snap.Load.Metrics = metrics
+}
+
+// SeesFractions reports whether the strategy gets the scaled figures of metrics.
+func (s *Strategy) SeesFractions() bool { return s.fractions }
 
 // recordsWhole reports whether a record gets the whole input, and notes the time if that is large.
 func (s *Strategy) recordsWhole(rec *Record, snap *pluginapi.Snapshot) bool {

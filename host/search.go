@@ -16,6 +16,7 @@ func (s *Strategy) prepareSearch(ctx context.Context, timeout time.Duration) (er
 	if err != nil {
 		return refusalOfSearch(err)
 	}
+	s.fractions = s.search.fractions && !s.fixed
 	sc := scratches.Get().(*scratch)
 	defer sc.release()
 	sc.rec, sc.snap = Record{Op: pluginapi.OpRebalance}, *warmUp()

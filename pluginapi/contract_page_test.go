@@ -71,6 +71,7 @@ func TestContractPageHasTheKeysOfTheSchema(t *testing.T) {
 		"Nodes 1":      inner(t, c, "node"),
 		"Nodes 2":      inner(t, c, "node", "load"),
 		"Shard load 1": inner(t, c, "shard-load"),
+		"Fractions 1":  inner(t, c, "shard-load", "scaled", "*"),
 		"Allocate 1":   inner(t, c, "allocate-output"),
 		"Rebalance 1":  inner(t, c, "rebalance-output"),
 		"Configure 1":  inner(t, c, "configure-output"),

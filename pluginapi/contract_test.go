@@ -158,7 +158,9 @@ func full() []byte {
 			Entities: []uint32{1, 2}, Rate: []uint32{3, 4}, Bytes: []uint64{5, 6},
 			Read: []uint32{7, 8}, Write: []uint32{9, 10},
 			RateFast: []uint32{11, 12}, RateSlow: []uint32{13, 14}, Work: []uint32{15, 16}, Age: []uint32{17, 18},
-			Metrics: []pluginapi.ShardMetric{{Name: "sent", Values: []uint32{19, 20}}},
+			Metrics: []pluginapi.ShardMetric{
+				{Name: "sent", Values: []uint32{19, 20}, Scaled: []uint32{186, 200}, Scale: 1e5},
+			},
 		},
 		Config: pluginapi.Config{0xa0}, Memo: []byte{1}, Stoppable: true, MaxShards: 300,
 	}

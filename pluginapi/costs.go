@@ -22,7 +22,7 @@ type Costs struct {
 func (p *Placement) Costs(metric string) *Costs {
 	s := p.s
 	c := &Costs{Held: make([]int, len(s.Nodes)), Unknown: make([]bool, len(s.Nodes)), Average: 1}
-	c.values = s.Load.Metric(metric)
+	c.values, _ = s.Load.Scaled(metric)
 	if c.values == nil {
 		copy(c.Held, p.Counts)
 		for i := 0; metric != "" && i < len(s.Nodes); i++ { // a new leader has not heard of any metric yet

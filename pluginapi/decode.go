@@ -486,7 +486,8 @@ func (d *inputDecoder) nodeLoad(n *Node) error {
 }
 
 func (d *inputDecoder) shardLoads(l *ShardLoads) error {
-	return d.fields(func(key string) (err error) {
+	var scaled []ShardMetric
+	err := d.fields(func(key string) (err error) {
 		switch key {
 		case "entities":
 			l.Entities, err = d.uint32s()
@@ -513,9 +514,13 @@ func (d *inputDecoder) shardLoads(l *ShardLoads) error {
 				return err
 			})
 			l.Metrics = inKeyOrder(l.Metrics)
+		case "scaled":
+			scaled, err = d.scaledMetrics()
 		default:
 			err = d.skip(0)
 		}
 		return err
 	})
+	l.attachScaled(scaled)
+	return err
 }

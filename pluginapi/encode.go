@@ -242,7 +242,7 @@ func (l *ShardLoads) count() (n uint64) {
 			n++
 		}
 	}
-	return n + uint64(min(len(l.Metrics), 1))
+	return n + uint64(min(len(l.Metrics), 1)) + min(l.countScaled(), 1)
 }
 
 func (l *ShardLoads) any() bool { return l.count() > 0 }
@@ -250,6 +250,9 @@ func (l *ShardLoads) any() bool { return l.count() > 0 }
 func (l *ShardLoads) append(dst []byte) []byte {
 	dst = appendHead(dst, majorMap, l.count())
 	for i, c := range l.columns() {
+		if i == columnsBeforeMetrics && l.HasFractions() {
+			dst = l.appendScaled(appendText(dst, "scaled"))
+		}
 		if i == columnsBeforeMetrics && len(l.Metrics) > 0 {
 			dst = appendHead(appendText(dst, "metrics"), majorMap, uint64(len(l.Metrics)))
 			for _, m := range inKeyOrder(l.Metrics) {

@@ -92,7 +92,11 @@ func anySnapshot() *rapid.Generator[pluginapi.Snapshot] {
 			}
 		}
 		for _, name := range anyMetrics(t) {
-			s.Load.Metrics = append(s.Load.Metrics, pluginapi.ShardMetric{Name: name, Values: figures()})
+			m := pluginapi.ShardMetric{Name: name, Values: figures()}
+			if shards > 0 && rapid.Bool().Draw(t, "scaled") {
+				m.Scaled, m.Scale = figures(), pluginapi.Scale(rapid.Uint64Min(1).Draw(t, "scale"))
+			}
+			s.Load.Metrics = append(s.Load.Metrics, m)
 		}
 		for shard := range shards {
 			if n := node("joining"); n >= 0 && n%2 == 0 {

@@ -15,6 +15,10 @@ type ShardMetric struct {
 	// Values has one figure for each shard, at most UnknownLoad-1. UnknownLoad says that the figure is not known, as
 	// after an election or failed polls. That is not the same as 0: the shard may be the busiest of all.
 	Values []uint32
+	// Scaled has the same figures in the unit Scale, rounded up. It is nil if Values is exact, and unless the strategy
+	// has declared PartFractions. See ShardLoads.Scaled.
+	Scaled []uint32
+	Scale  Scale
 }
 
 // NodeMetric is a named figure of a node, for this type. If the shards have a metric of that name, it is the sum over

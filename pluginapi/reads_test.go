@@ -21,7 +21,7 @@ func everyPart() *Snapshot {
 		Nodes: []Node{n}, Owners: c, Standby: c, Standby2: c, Joining: []Pin{{}}, Memory: 1 << 20,
 		Load: ShardLoads{
 			Age: c, Rate: c, Read: c, Work: c, Write: c, Entities: c, RateFast: c, RateSlow: c, Bytes: []uint64{1},
-			Metrics: []ShardMetric{{"cost", c}, {"costs", c}},
+			Metrics: []ShardMetric{{Name: "cost", Values: c}, {Name: "costs", Values: c}},
 		},
 	}
 }

@@ -157,6 +157,12 @@ func (s *Snapshot) validateColumns() *DecodeError {
 		if len(m.Values) != len(s.Owners) {
 			return wrong("load.metrics."+m.Name, len(m.Values))
 		}
+		if m.Scaled != nil && len(m.Scaled) != len(s.Owners) {
+			return wrong("load.scaled."+m.Name+".values", len(m.Scaled))
+		}
+		if m.Scaled != nil && m.Scale == 0 {
+			return invalid("load.scaled."+m.Name+".scale", -1, "want at least 1")
+		}
 		if i > 0 && m.Name == metrics[i-1].Name {
 			return invalid("load.metrics."+m.Name, -1, "the key comes twice")
 		}

@@ -52,8 +52,14 @@ func (t *state) readLimit(l Limit) column {
 	case Traffic:
 		factor = 1000
 	}
+	_, scale := t.s.Load.Scaled(l.Of)
 	for _, n := range t.s.Candidates {
-		c.most[n] = int64(min(l.Most(&t.s.Nodes[n])>>shift, 1<<46)) * factor
+		most := l.Most(&t.s.Nodes[n])
+		if scale == pluginapi.WholeScale {
+			c.most[n] = int64(min(most>>shift, 1<<46)) * factor
+		} else {
+			c.most[n] = int64(min(scale.Of(most), 1<<56))
+		}
 	}
 	if c.guessed {
 		t.limitToShares(&c)

@@ -159,7 +159,7 @@ func intern(list *[]uint32, value uint32) int {
 	return i
 }
 
-// readValues returns the figure of each shard, or nil if there are none. Bytes are in KiB.
+// readValues returns the figure of each shard, or nil if there are none. Bytes are in KiB, and a metric is scaled.
 func (t *state) readValues(of string) []uint32 {
 	switch of {
 	case Shards:
@@ -169,7 +169,7 @@ func (t *state) readValues(of string) []uint32 {
 	case Bytes:
 		return inKiB(t.s.Load.Bytes)
 	}
-	values := t.s.Load.Metric(of)
+	values, _ := t.s.Load.Scaled(of)
 	for n := 0; values == nil && n < len(t.unknown); n++ { // a new leader has not heard of any metric yet
 		l := &t.s.Nodes[n].Load
 		t.unknown[n] = t.unknown[n] || l.Shards.Known && !l.Rate.Known

@@ -29,6 +29,7 @@ const (
 type settings struct {
 	tolerance   float64
 	minRate     uint64
+	anyUnit     bool // minRate is in the scale of the metric, because nothing says what is little in its unit
 	minBytes    uint64
 	minDiskFree uint64
 	metric      string // traffic is this metric, if the shards have it
@@ -54,6 +55,9 @@ func read(c pluginapi.Config) (set settings, err error) {
 	if set.minRate, err = c.Uint("min_rate", minRate); err != nil {
 		return set, err
 	}
+	given, _ := c.Uint("min_rate", 0) // it has just been read
+	ofProxy := set.metric == pluginapi.MetricConnections || set.metric == pluginapi.MetricSent
+	set.anyUnit = given == 0 && !ofProxy
 	if set.minBytes, err = c.Uint("min_bytes", defaultMinBytes); err != nil {
 		return set, err
 	}
@@ -75,7 +79,17 @@ func (set *settings) levels(s *pluginapi.Snapshot) []uint32 {
 	if set.metric == "" {
 		return nil
 	}
-	return s.Load.Metric(set.metric)
+	levels, _ := s.Load.Scaled(set.metric)
+	return levels
+}
+
+// scaledTo returns the settings for the scale that the configured metric has in an input.
+func (set settings) scaledTo(s *pluginapi.Snapshot) settings {
+	if set.metric != "" && !set.anyUnit {
+		_, scale := s.Load.Scaled(set.metric)
+		set.minRate = scale.Of(set.minRate)
+	}
+	return set
 }
 
 // Configure implements pluginapi.Configurer.
@@ -128,7 +142,7 @@ type Declared struct{ Strategy }
 func (Declared) Reads(pluginapi.Config) []string {
 	return []string{
 		"standby", "standby2", "joining", "load.age", "load.bytes", "load.rate", "load.rate_fast", "load.rate_slow",
-		"load.work", "load.metrics", "nodes.load",
+		"load.work", "load.metrics", "nodes.load", pluginapi.PartFractions,
 	}
 }
 
@@ -141,7 +155,7 @@ func (Strategy) Allocate(s *pluginapi.Snapshot, shards []uint32) (pluginapi.Home
 	if err != nil {
 		return pluginapi.Homes{}, err
 	}
-	return allocate(s, set, shards), nil
+	return allocate(s, set.scaledTo(s), shards), nil
 }
 
 // Rebalance implements pluginapi.Strategy.
@@ -156,11 +170,12 @@ func (Strategy) Rebalance(s *pluginapi.Snapshot) (pluginapi.Plan, error) {
 	levels := set.levels(s)
 	m := readMemo(s, levels != nil)
 	if levels != nil {
-		m.observeLevels(s, levels)
+		_, scale := s.Load.Scaled(set.metric)
+		m.observeLevels(s, levels, scale.Unit())
 	} else {
 		m.observe(s)
 	}
-	plan := rebalance(s, set, m)
+	plan := rebalance(s, set.scaledTo(s), m)
 	if levels == nil && set.metric != "" {
 		plan.Reason += "; the shards have no metric " + set.metric + ", so traffic is counted in messages"
 	}

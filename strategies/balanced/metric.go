@@ -28,29 +28,32 @@ const (
 	unknownEvery = 10
 )
 
-// observeLevels updates the memo with the shards' levels.
-func (m *memo) observeLevels(s *pluginapi.Snapshot, levels []uint32) {
+// observeLevels updates the memo with the shards' levels. It keeps them in the metric's own unit, because that of
+// an input may differ from call to call.
+func (m *memo) observeLevels(s *pluginapi.Snapshot, levels []uint32, unit float64) {
 	levels = levels[:len(m.rows)/rowBytes]
 	var total, averages, squares, known float64
-	for shard, level := range levels {
-		if level != pluginapi.UnknownLoad {
+	for shard, figure := range levels {
+		if figure != pluginapi.UnknownLoad {
+			level := float64(float64(figure) * unit)
 			if m.seconds == 0 {
-				m.row(shard).setLevel(float64(level))
+				m.row(shard).setLevel(level)
 			}
-			total, averages, known = total+float64(level), averages+m.row(shard).level(), known+1
+			total, averages, known = total+level, averages+m.row(shard).level(), known+1
 		}
 	}
 	if total == 0 {
 		return
 	}
 	step := m.advance(s)
-	scale := total / max(averages, 1) // a change of all levels by one factor is none
+	scale := total / max(averages, unit) // a change of all levels by one factor is none
 	weight := step / min(m.seconds, levelSeconds)
-	for shard, level := range levels {
-		if row := m.row(shard); level != pluginapi.UnknownLoad {
-			d := float64(level) - float64(scale*row.level())
+	for shard, figure := range levels {
+		if row := m.row(shard); figure != pluginapi.UnknownLoad {
+			level := float64(float64(figure) * unit)
+			d := level - float64(scale*row.level())
 			squares += float64(d * d)
-			row.setLevel(row.level() + float64(weight*(float64(level)-row.level())))
+			row.setLevel(row.level() + float64(weight*(level-row.level())))
 		}
 	}
 	variance, seconds := squares*known/(total*total*shardsPerNode(s)), min(m.seconds/3, fallingSeconds)

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/placement/coordinator"
 	"github.com/droverhq/drover/internal/placement/scheduler"
+	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 	"github.com/droverhq/drover/strategies"
@@ -37,21 +39,22 @@ func (s *simulation) judgeWorkerLoad(f *findings, t sharding.TypeName, trial Tri
 			f.unknown("the limit on %q is not judged, because %s of %s reported no value", limit.Of,
 				scheduler.Count(n, "shard"), t)
 		}
-		used := make([]uint64, len(in.Nodes))
+		used := make([]float64, len(in.Nodes))
 		for i, v := range values { // unordered: only sums
 			if owner := in.OwnerOf(i); owner >= 0 && limit.Selects(i) {
-				used[owner] += uint64(v)
+				used[owner] += v.Float()
 			}
 		}
-		for n, sum := range used { // the strategy sees each shard rounded, which can hide much of the factor
-			used[n] = uint64(math.Round(float64(sum) * factor))
+		for n, sum := range used {
+			used[n] = math.Round(sum*factor*1000) / 1000 // the order of the terms must not decide
 		}
-		over := filter(in.Candidates, func(n int) bool { return used[n] > limit.Nodes[n] })
+		over := filter(in.Candidates, func(n int) bool { return used[n] > float64(limit.Nodes[n]) })
 		if len(over) > 0 {
-			n := slices.MaxFunc(over, func(a, b int) int { return int(used[a]) - int(used[b]) })
+			n := slices.MaxFunc(over, func(a, b int) int { return cmp.Compare(used[a], used[b]) })
 			f.add(spec.PlanUnsafe, "overload",
-				"%s of %s would exceed the limit on %q: %s would have %d, and may have %d",
-				scheduler.Count(len(over), "worker"), t, limit.Of, in.Nodes[n].Name, used[n], limit.Nodes[n])
+				"%s of %s would exceed the limit on %q: %s would have %s, and may have %d",
+				scheduler.Count(len(over), "worker"), t, limit.Of, in.Nodes[n].Name,
+				strconv.FormatFloat(used[n], 'f', -1, 64), limit.Nodes[n])
 		}
 	}
 }
@@ -77,17 +80,17 @@ func (s *simulation) metricLimits(t sharding.TypeName, in *pluginapi.Snapshot, t
 }
 
 // reportedValues returns what the workers had reported of a metric before the change, for the shards that should run.
-func (s *simulation) reportedValues(t sharding.TypeName, metric string) map[uint32]uint32 {
+func (s *simulation) reportedValues(t sharding.TypeName, metric string) map[uint32]protocol.Figure {
 	if slices.Contains(s.resized, t) {
 		return nil
 	}
-	typ, values := s.State.Type(t), map[uint32]uint32{}
+	typ, values := s.State.Type(t), map[uint32]protocol.Figure{}
 	for _, m := range s.from.Leader.Members {
 		for k := 0; m.Report != nil && k < len(m.Report.Metrics); k++ {
 			if of := &m.Report.Metrics[k]; of.Type == t && of.Name == metric {
-				for _, v := range of.Shards {
+				for j, v := range of.Shards {
 					if i := uint32(v.Shard); i < typ.NumShards() && typ.Wanted(i) {
-						values[i] = v.Value
+						values[i] = of.Figure(j)
 					}
 				}
 			}

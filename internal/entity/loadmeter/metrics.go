@@ -100,7 +100,7 @@ func (m *Metrics) Add(r Reading, here func(sharding.ShardID) *Generation, now sh
 			continue
 		}
 		l.add(r.Shards[id], interval)
-		if r.Shards[id] == 0 && round(l.value) == 0 {
+		if r.Shards[id] == 0 && protocol.FigureOf(l.value) == 0 {
 			delete(s.shards, id)
 		}
 	}
@@ -109,12 +109,13 @@ func (m *Metrics) Add(r Reading, here func(sharding.ShardID) *Generation, now sh
 // Inherit makes a shard's metrics continue from those of its previous owner. It may be repeated.
 func (m *Metrics) Inherit(epoch sharding.Epoch, metrics []protocol.Metric, now sharding.Instant) {
 	for _, metric := range metrics {
-		for _, v := range metric.Shards {
+		for k, v := range metric.Shards {
 			shards := m.series(metric.Name).shards
 			l := shards[v.Shard]
-			if v.Value > 0 && (l == nil || l.epoch < epoch || l.epoch == epoch && l.heldUntil == 0) {
+			value := metric.Figure(k).Float()
+			if value > 0 && (l == nil || l.epoch < epoch || l.epoch == epoch && l.heldUntil == 0) {
 				shards[v.Shard] = &shardLevel{
-					level: level{float64(v.Value), longestWindow}, epoch: epoch, heldUntil: now.Add(HoldFor),
+					level: level{value, longestWindow}, epoch: epoch, heldUntil: now.Add(HoldFor),
 				}
 			}
 		}
@@ -150,7 +151,7 @@ func (m *Metrics) Report(
 			if !present && !expected || !held && !s.declared {
 				delete(s.shards, id)
 			} else if held || fresh {
-				out.Shards = append(out.Shards, protocol.ShardValue{Shard: id, Value: round(l.value)})
+				out.Add(id, protocol.FigureOf(l.value))
 			}
 		}
 		if s.declared || len(s.shards) > 0 {

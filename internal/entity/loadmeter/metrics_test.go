@@ -65,7 +65,7 @@ func TestMetricIsAveragedAndThenUnknown(t *testing.T) {
 
 	got, _ = r.run(time.Second, values{})
 	assert.InDelta(t, 160, got[0], 2, "the average goes on")
-	got, complete = r.run(10*time.Minute, values{})
+	got, complete = r.run(25*time.Minute, values{}) // until it is below a millionth
 	assert.True(t, complete)
 	assert.Empty(t, got)
 }

@@ -103,25 +103,23 @@ func (p *Poller) checkKeys(reply Reply, readings []loadmeter.Reading, now time.T
 		"name them as Drover-Key does", reported, inUse)
 }
 
-// checkUnits returns an error if rounding has been distorting a metric.
+// checkUnits returns an error if rounding has been distorting a figure of the whole server. Those of shards
+// keep their fractions.
 func (p *Poller) checkUnits(readings []loadmeter.Reading, now time.Time) error {
 	var err error
 	for _, r := range readings {
-		var sum, lost float64
-		add := func(v float64) { sum, lost = sum+v, lost+math.Abs(v-math.Round(v)) }
-		for _, v := range r.Shards {
-			add(v)
+		if r.Node == nil {
+			continue
 		}
-		if r.Node != nil {
-			add(*r.Node)
-		}
+		sum := *r.Node
+		lost := math.Abs(sum - math.Round(sum))
 		switch rounded := lost > maxRounding*sum; {
 		case slices.Contains(p.large, r.Name):
 		case !rounded && sum >= wholeEnough:
 			p.large = append(p.large, r.Name)
 		case rounded:
-			err = fmt.Errorf("%s is only %.2g in all, and strategies see whole numbers: report it in a smaller unit, "+
-				"such as microseconds instead of seconds", r.Name, sum)
+			err = fmt.Errorf("%s is only %.2g, and strategies see a server's own figures as whole numbers: "+
+				"report it in a smaller unit, such as microseconds instead of seconds", r.Name, sum)
 		}
 	}
 	if !p.rounding.confirmed(err != nil, now, suspectFor) {

@@ -37,7 +37,7 @@ func TestLostLoadIsNamed(t *testing.T) {
 		`{"keys": {"a b": {"m": 1}, "gone": {"m": 9}}}`:    {"", shards{3: 1, 4: 9}},
 		`{"keys": {"a b": {}, "c": {}, "idle": {"m": 1}}}`: {"2 of the 3 keys", shards{4: 1}},
 		`{"keys": {}}`:                                   {"JavaScript Map", shards{}},
-		`{"keys": {"a b": {"m": 0.054}}}`:                {"smaller unit", shards{3: 0.054}},
+		`{"keys": {"a b": {"m": 0.054}}}`:                {"", shards{3: 0.054}},
 		`{"node": {"m": 0.3}}`:                           {"smaller unit", nil},
 		`{"keys": {"a b": {"m": 5}, "a b": {"m": 5}}}`:   {"more than once", shards{3: 5}},
 		`{"keys": {"a b": {"m": 5}, "a%20b": {"m": 5}}}`: {"more than once", shards{3: 5}},

@@ -277,19 +277,6 @@ func TestNewLeaderListsRunningWorkersAsUp(t *testing.T) {
 	assert.Equal(t, workerapi.Up, status[0].State)
 }
 
-func TestLoadThatRoundingDistortsIsReported(t *testing.T) {
-	r := newWorkerRig(t, 4, func(s *protocol.WorkerSettings) { s.Metrics = []string{"cost"} })
-	w, value := r.add(""), 0.4
-	w.load = func(uint32) float64 { return value }
-	r.run(workerLease)
-	assert.Contains(t, w.reply.Detail, "smaller unit")
-	value = 400
-	r.run(time.Minute)
-	value = 0.4
-	r.run(15 * time.Minute)
-	assert.Empty(t, w.reply.Detail, "it is only idle")
-}
-
 func TestPinToAFullWorkerIsRefused(t *testing.T) {
 	r := newWorkerRig(t, 4, func(s *protocol.WorkerSettings) { s.MaxShards = 2 })
 	ws := r.establish(2)

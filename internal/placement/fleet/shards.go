@@ -46,7 +46,6 @@ type shards struct {
 	isolated     []uint32  // see Fleet.Isolated
 	unannounced  []uint32  // see Fleet.TakeQuarantined
 	metrics      map[string][]level
-	whole        map[string]bool // the metrics that have been large enough to be rounded
 }
 
 // listing is the list of a call in which a shard is.
@@ -75,7 +74,7 @@ type failure struct {
 func newShards(n uint32) shards {
 	return shards{
 		since: make([]sharding.Instant, n), listed: make([]listing, n), failures: map[uint32]failure{},
-		told: make([]bool, n), metrics: map[string][]level{}, whole: map[string]bool{},
+		told: make([]bool, n), metrics: map[string][]level{},
 		queued: make([]sharding.Instant, n), restarts: make([]restart, n), deaths: make([]*deaths, n),
 		items: make([]*metadata.Item, n), stopAt: make([]uint64, n), preparations: map[uint32]*preparation{},
 		ranAt: make([]sharding.Instant, n), downSince: make([]sharding.Instant, n),

@@ -20,14 +20,18 @@ const (
 // column is one metric of a type's shards.
 type column struct {
 	name    string
-	values  []uint32         // by shard, or pluginapi.UnknownLoad
-	namedAt sharding.Instant // by a report or a backup
+	values  []protocol.Figure // by shard, or protocol.NoFigure
+	namedAt sharding.Instant  // by a report or a backup
+}
+
+func unmeasured(n int) []protocol.Figure {
+	return slices.Repeat([]protocol.Figure{protocol.NoFigure}, n)
 }
 
 // describesWaiting reports whether a shard without an owner has a value, which nobody could report again.
 func (c *column) describesWaiting(t *metadata.Type) bool {
 	for i, owner := range t.Owners() {
-		if owner == 0 && c.values[i] != pluginapi.UnknownLoad {
+		if owner == 0 && c.values[i] != protocol.NoFigure {
 			return true
 		}
 	}
@@ -47,7 +51,7 @@ func (lt *Table) columnOf(m *protocol.Metric, now sharding.Instant) (*metadata.T
 		if k == maxColumns {
 			return nil, nil
 		}
-		loads.metrics = append(loads.metrics, &column{name: m.Name, values: unknown(len(loads.shards))})
+		loads.metrics = append(loads.metrics, &column{name: m.Name, values: unmeasured(len(loads.shards))})
 	}
 	loads.metrics[k].namedAt = now
 	return t, loads.metrics[k]
@@ -75,7 +79,7 @@ func (r *report) enterMetrics() {
 
 func (r *report) enterColumn(t *metadata.Type, c *column, m *protocol.Metric) {
 	serves := func(i uint32) bool { return i < t.NumShards() && t.Owner(i) == r.slot && t.State(i) == protocol.Homed }
-	unlisted, grants := pluginapi.UnknownLoad, r.grantsOf(t)
+	unlisted, grants := protocol.NoFigure, r.grantsOf(t)
 	if m != nil && m.Complete {
 		unlisted = 0
 	}
@@ -87,9 +91,9 @@ func (r *report) enterColumn(t *metadata.Type, c *column, m *protocol.Metric) {
 	if m == nil {
 		return
 	}
-	for _, s := range m.Shards {
+	for k, s := range m.Shards {
 		if serves(uint32(s.Shard)) {
-			c.values[s.Shard] = min(s.Value, maxFigure)
+			c.values[s.Shard] = m.Figure(k)
 		}
 	}
 }
@@ -98,9 +102,9 @@ func (r *report) enterColumn(t *metadata.Type, c *column, m *protocol.Metric) {
 func (lt *Table) restoreMetrics(now sharding.Instant, metrics []protocol.Metric) {
 	for k := range metrics {
 		t, c := lt.columnOf(&metrics[k], now)
-		for _, s := range metrics[k].Shards {
-			if c != nil && uint32(s.Shard) < t.NumShards() && c.values[s.Shard] == pluginapi.UnknownLoad {
-				c.values[s.Shard] = min(s.Value, maxFigure)
+		for j, s := range metrics[k].Shards {
+			if c != nil && uint32(s.Shard) < t.NumShards() && c.values[s.Shard] == protocol.NoFigure {
+				c.values[s.Shard] = metrics[k].Figure(j)
 			}
 		}
 	}
@@ -109,8 +113,18 @@ func (lt *Table) restoreMetrics(now sharding.Instant, metrics []protocol.Metric)
 // ForgetMetrics makes the metrics of a shard unknown.
 func (lt *Table) ForgetMetrics(t *metadata.Type, shard uint32) {
 	for _, c := range lt.of(t).metrics {
-		c.values[shard] = pluginapi.UnknownLoad
+		c.values[shard] = protocol.NoFigure
 	}
+}
+
+// Figure returns a shard's figure for a metric, or protocol.NoFigure if it has not been measured.
+func (lt *Table) Figure(t *metadata.Type, metric string, shard uint32) protocol.Figure {
+	for _, c := range lt.columnsOf(t) {
+		if c.name == metric {
+			return c.values[shard]
+		}
+	}
+	return protocol.NoFigure
 }
 
 // MetricsOf returns the metrics of a type, with the known values of some shards.
@@ -118,13 +132,13 @@ func (lt *Table) MetricsOf(t *metadata.Type, shards ...uint32) (metrics []protoc
 	for _, c := range lt.columnsOf(t) {
 		m := protocol.Metric{Type: t.Name(), Name: c.name}
 		for _, i := range shards {
-			if v := c.values[i]; v != pluginapi.UnknownLoad {
-				m.Shards = append(m.Shards, protocol.ShardValue{Shard: sharding.ShardID(i), Value: v})
+			if v := c.values[i]; v != protocol.NoFigure {
+				m.Add(sharding.ShardID(i), v)
 			}
 		}
 		metrics = append(metrics, m)
 	}
-	return metrics
+	return protocol.MetricsUnder(lt.state.Version(), metrics)
 }
 
 // MetricsAt returns the metrics of all types, with the known values of at most limit shards of each that are in one of
@@ -155,27 +169,27 @@ func (lt *Table) columnsOf(t *metadata.Type) []*column {
 // fillMetrics adds the metrics of a type and its followers to a strategy's input. Those of one name are summed, and a
 // sum is unknown if one of its terms is.
 func (lt *Table) fillMetrics(in *pluginapi.Snapshot, t *metadata.Type, followers []*metadata.Type) {
+	var sums []metricSum
 	for _, c := range lt.columnsOf(t) {
-		in.Load.Metrics = append(in.Load.Metrics, pluginapi.ShardMetric{Name: c.name, Values: slices.Clone(c.values)})
+		sums = append(sums, newMetricSum(c.name, slices.Clone(c.values)))
 	}
 	for _, f := range followers {
 		for _, c := range lt.columnsOf(f) {
-			sums := in.Load.Metric(c.name)
-			if sums == nil {
-				sums = make([]uint32, t.NumShards())
-				in.Load.Metrics = append(in.Load.Metrics, pluginapi.ShardMetric{Name: c.name, Values: sums})
+			k := slices.IndexFunc(sums, func(s metricSum) bool { return s.name == c.name })
+			if k < 0 {
+				k = len(sums)
+				sums = append(sums, newMetricSum(c.name, make([]protocol.Figure, t.NumShards())))
 			}
 			for i := range f.NumShards() {
-				j, v := t.LeadingShard(i), c.values[i]
-				switch {
-				case !follows(t, f, i), v == pluginapi.UnknownLoad && f.Owner(i) == 0: // it may never have been used
-				case max(sums[j], v) == pluginapi.UnknownLoad:
-					sums[j] = pluginapi.UnknownLoad
-				default:
-					sums[j] = sumOf(sums[j], v)
+				mayBeUnused := c.values[i] == protocol.NoFigure && f.Owner(i) == 0
+				if follows(t, f, i) && !mayBeUnused {
+					sums[k].add(t.LeadingShard(i), c.values[i])
 				}
 			}
 		}
+	}
+	for _, s := range sums {
+		in.Load.Metrics = append(in.Load.Metrics, s.metric())
 	}
 	for _, m := range in.Load.Metrics {
 		if !slices.ContainsFunc(m.Values, func(v uint32) bool { return v != pluginapi.UnknownLoad }) {

@@ -82,7 +82,8 @@ func TestSplitHalvesMetrics(t *testing.T) {
 	c.grant(1, a)
 	c.reportMetrics(a, players(protocol.ShardValue{Value: 7}), protocol.Metric{Type: "t", Name: "lost"})
 	c.Split(c.typ, 0, 1)
-	assert.Equal(t, []uint32{4, 3}, c.input().Load.Metric("players"))
+	halves, _ := c.input().Load.Scaled("players")
+	assert.Equal(t, []uint32{3_500_000, 3_500_000}, halves)
 	assert.Equal(t, []uint32{none, none}, c.input().Load.Metric("lost"))
 }
 

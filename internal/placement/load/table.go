@@ -21,7 +21,6 @@ import (
 
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
-	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -95,7 +94,7 @@ func (lt *Table) Grow(t *metadata.Type) {
 	if loads := lt.types[t]; loads != nil {
 		loads.shards = metadata.Grown(loads.shards, t.NumShards())
 		for _, c := range loads.metrics {
-			c.values = append(c.values, unknown(len(loads.shards)-len(c.values))...)
+			c.values = append(c.values, unmeasured(len(loads.shards)-len(c.values))...)
 		}
 	}
 }
@@ -195,7 +194,7 @@ func (lt *Table) Split(t *metadata.Type, parent, child uint32) {
 	for _, c := range loads.metrics {
 		v := c.values[parent]
 		c.values[child] = v
-		if v != pluginapi.UnknownLoad {
+		if v != protocol.NoFigure {
 			c.values[parent], c.values[child] = v-v/2, v/2
 		}
 	}

@@ -89,10 +89,14 @@ func MetricNames(inputs ...*pluginapi.Snapshot) (names []string) {
 
 // metricOf returns each node's figure for a metric: its sum if the shards had certain owners, or else its own.
 func metricOf(in *pluginapi.Snapshot, owners []uint32, name string) []float64 {
-	byNode, byShard := make([]float64, len(in.Nodes)), in.Load.Metric(name)
+	byNode := make([]float64, len(in.Nodes))
+	byShard, scale := in.Load.Scaled(name)
 	sum(byNode, owners, byShard, pluginapi.UnknownLoad)
-	for n := 0; byShard == nil && n < len(byNode); n++ {
-		byNode[n] = float64(in.Nodes[n].Metric(name).Or(0))
+	for n := range byNode {
+		byNode[n] *= scale.Unit()
+		if byShard == nil {
+			byNode[n] = float64(in.Nodes[n].Metric(name).Or(0))
+		}
 	}
 	return byNode
 }

@@ -51,7 +51,7 @@ func hideLoads(l *pluginapi.ShardLoads, shards []uint32) {
 	columns := []*[]uint32{&l.Entities, &l.Rate, &l.RateFast, &l.RateSlow, &l.Work, &l.Read, &l.Write}
 	l.Metrics = slices.Clone(l.Metrics)
 	for k := range l.Metrics {
-		columns = append(columns, &l.Metrics[k].Values)
+		columns = append(columns, &l.Metrics[k].Values, &l.Metrics[k].Scaled)
 	}
 	for _, column := range columns {
 		*column = replaced(*column, shards, 0)

@@ -26,11 +26,11 @@ func (m measure) isMetric() bool { return strings.HasPrefix(m.name, metricPrefix
 func metricMeasures(in *pluginapi.Snapshot, counts []int) (all []measure) {
 	for _, name := range monitor.MetricNames(in) {
 		values, total, known := make([]float64, len(in.Owners)), 0.0, 0.0
-		column := in.Load.Metric(name)
+		column, scale := in.Load.Scaled(name)
 		for shard, owner := range in.Owners {
 			values[shard] = math.NaN()
 			if column != nil && column[shard] != pluginapi.UnknownLoad {
-				values[shard] = float64(column[shard])
+				values[shard] = float64(column[shard]) * scale.Unit()
 			} else if column == nil && owner != pluginapi.NoOwner && in.Nodes[owner].Metric(name).Known {
 				values[shard] = float64(in.Nodes[owner].Metric(name).Value) / float64(max(counts[owner], 1))
 			} else {
@@ -98,7 +98,7 @@ func withZeros(in *pluginapi.Snapshot, names []string) *pluginapi.Snapshot {
 	out.Load.Metrics = slices.Clone(in.Load.Metrics)
 	for i, m := range out.Load.Metrics {
 		if slices.Contains(names, m.Name) {
-			out.Load.Metrics[i].Values = zeros
+			out.Load.Metrics[i] = pluginapi.ShardMetric{Name: m.Name, Values: zeros}
 		}
 	}
 	if traffic {
@@ -121,7 +121,7 @@ func withZeros(in *pluginapi.Snapshot, names []string) *pluginapi.Snapshot {
 
 // hasLoad reports whether a shard has a known figure above 0 for one of a goal's further metrics.
 func hasLoad(in *pluginapi.Snapshot, name string, shard uint32) bool {
-	values := in.Load.Metric(name)
+	values, _ := in.Load.Scaled(name)
 	if name == trafficName {
 		values = in.Load.RateSlow
 	}
@@ -134,7 +134,8 @@ func unreportedMetrics(in *pluginapi.Snapshot, goal *pluginapi.Goal) (names []st
 	for _, name := range MetricsOf(goal) {
 		ofShard := func(v uint32) bool { return v > 0 && v != pluginapi.UnknownLoad }
 		ofNode := func(n pluginapi.Node) bool { return n.Metric(name).Or(0) > 0 }
-		if !slices.ContainsFunc(in.Load.Metric(name), ofShard) && !slices.ContainsFunc(in.Nodes, ofNode) {
+		values, _ := in.Load.Scaled(name)
+		if !slices.ContainsFunc(values, ofShard) && !slices.ContainsFunc(in.Nodes, ofNode) {
 			names = append(names, name)
 		}
 	}

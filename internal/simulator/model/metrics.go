@@ -3,6 +3,7 @@ package model
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/placement/load"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -13,8 +14,9 @@ func (t *Type) setMetrics(columns []pluginapi.ShardMetric) {
 	t.metrics = nil
 	for k, c := range columns {
 		t.metrics = append(t.metrics, c.Name)
+		figures := load.FiguresOf(&c)
 		for i, sh := range t.shards {
-			sh.metrics = append(sh.metrics[:k], c.Values[i])
+			sh.metrics = append(sh.metrics[:k], figures[i])
 		}
 	}
 }
@@ -22,50 +24,52 @@ func (t *Type) setMetrics(columns []pluginapi.ShardMetric) {
 // restoreMetrics takes a type's metrics from the captured reports. A shard without a running owner has the value 0,
 // as it will once it has been allocated.
 func (m *Model) restoreMetrics(t *Type) {
-	var load pluginapi.ShardLoads
+	var names []string
+	figures := map[string][]protocol.Figure{}
 	for _, n := range m.Owners(t.Name) {
 		for _, metric := range n.reportedMetrics() {
 			if metric.Type != t.Name || metric.OfNode {
 				continue
 			}
-			values := load.Metric(metric.Name)
-			if values == nil {
-				values = m.unreportedValues(t)
-				load.Metrics = append(load.Metrics, pluginapi.ShardMetric{Name: metric.Name, Values: values})
+			if figures[metric.Name] == nil {
+				names = append(names, metric.Name)
+				figures[metric.Name] = m.unreportedValues(t)
 			}
-			for _, s := range metric.Shards {
+			for k, s := range metric.Shards {
 				r, _ := m.State.Shard(t.Name, s.Shard)
 				if r.Owner == n.Member {
-					values[s.Shard] = s.Value
+					figures[metric.Name][s.Shard] = metric.Figure(k)
 				}
 			}
 		}
 	}
-	for _, metric := range load.Metrics {
-		m.estimateChildren(t, metric.Values)
+	var columns []pluginapi.ShardMetric
+	for _, name := range names {
+		m.estimateChildren(t, figures[name])
+		columns = append(columns, load.ShardMetric(name, figures[name]))
 	}
-	t.setMetrics(load.Metrics)
+	t.setMetrics(columns)
 }
 
 // estimateChildren gives a shard that has been split off since the last report half of its parent's value, as the
 // leader does.
-func (m *Model) estimateChildren(t *Type, values []uint32) {
+func (m *Model) estimateChildren(t *Type, values []protocol.Figure) {
 	half := len(values) / 2
 	for parent, v := range values[:half] {
 		r, _ := m.State.Shard(t.Name, sharding.ShardID(half+parent))
-		isRecent := r.Split >= protocol.SplitSwitched && values[half+parent] == pluginapi.UnknownLoad
-		if isRecent && v != pluginapi.UnknownLoad {
+		isRecent := r.Split >= protocol.SplitSwitched && values[half+parent] == protocol.NoFigure
+		if isRecent && v != protocol.NoFigure {
 			values[parent], values[half+parent] = v-v/2, v/2
 		}
 	}
 }
 
-func (m *Model) unreportedValues(t *Type) []uint32 {
-	values := make([]uint32, len(t.shards))
+func (m *Model) unreportedValues(t *Type) []protocol.Figure {
+	values := make([]protocol.Figure, len(t.shards))
 	for i := range values {
 		r, _ := m.State.Shard(t.Name, sharding.ShardID(i))
 		if m.ByMember[r.Owner].IsUp() {
-			values[i] = pluginapi.UnknownLoad
+			values[i] = protocol.NoFigure
 		}
 	}
 	return values
@@ -109,8 +113,8 @@ func (t *Type) reportMetrics(l *protocol.NodeLoad, shard sharding.ShardID) {
 	}
 	own := l.Metrics[slices.IndexFunc(l.Metrics, func(m protocol.Metric) bool { return m.Type == t.Name }):]
 	for k, v := range t.Shard(shard).metrics {
-		if v != pluginapi.UnknownLoad {
-			own[k].Shards = append(own[k].Shards, protocol.ShardValue{Shard: shard, Value: v})
+		if v != protocol.NoFigure {
+			own[k].Add(shard, v)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/load"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -220,16 +221,18 @@ func mergeLoads(in *pluginapi.Snapshot, groups [][]uint32) pluginapi.ShardLoads 
 		merged.Age = append(merged.Age, figureOf(l.Age, int(group[0])))
 	}
 	for _, metric := range l.Metrics {
-		values := sums(metric.Values, groups)
-		isUnknown := func(shard uint32) bool {
-			return metric.Values[shard] == pluginapi.UnknownLoad && in.Owners[shard] != pluginapi.NoOwner
-		}
+		figures, values := load.FiguresOf(&metric), make([]protocol.Figure, len(groups))
 		for g, group := range groups {
-			if slices.ContainsFunc(group, isUnknown) {
-				values[g] = pluginapi.UnknownLoad
+			for _, shard := range group {
+				if figures[shard] != protocol.NoFigure {
+					values[g] = values[g].Plus(figures[shard])
+				} else if in.Owners[shard] != pluginapi.NoOwner {
+					values[g] = protocol.NoFigure
+					break
+				}
 			}
 		}
-		merged.Metrics = append(merged.Metrics, pluginapi.ShardMetric{Name: metric.Name, Values: values})
+		merged.Metrics = append(merged.Metrics, load.ShardMetric(metric.Name, values))
 	}
 	return merged
 }

@@ -59,6 +59,11 @@ func (st search) Goal(s *pluginapi.Snapshot) (pluginapi.Goal, error) {
 	return st.derived.Goal(s)
 }
 
+// Reads asks for the fractions of metrics. The host derives the other parts from the terms.
+func (search) Reads(pluginapi.Config) []string {
+	return append(pluginapi.AllParts(), pluginapi.PartFractions)
+}
+
 // read turns the terms back into the functions of a policy.
 func read(s *pluginapi.Snapshot) error {
 	if len(encoded) == 0 {
