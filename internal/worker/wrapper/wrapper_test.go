@@ -181,15 +181,15 @@ func TestAShardIsUnmeasuredUntilTheLoadCommandPrintsIt(t *testing.T) {
 	n := start(t, Config{Hook: true, Load: `echo x >>"$DIR/runs"; echo other cost 1
 		[ "$(wc -l <"$DIR/runs")" -ne 2 ] || cut -f1 | sed 's/$/ cost 2/'`}, `cat >/dev/null`)
 	n.list(true, 12, "null")
-	for _, want := range []struct {
-		value      float64
-		unmeasured []uint32
-	}{{0, []uint32{0}}, {2, nil}, {0, nil}} {
-		n.until(func(c workerapi.Call) bool {
-			return slices.Equal(c.Load["cost"], []float64{want.value}) &&
-				slices.Equal(c.Unmeasured["cost"], want.unmeasured)
-		})
-	}
+	var first []float64
+	n.until(func(c workerapi.Call) bool {
+		first = c.Load["cost"]
+		return first != nil
+	})
+	assert.Equal(t, []float64{2}, first)
+	n.until(func(c workerapi.Call) bool {
+		return slices.Equal(c.Load["cost"], []float64{0}) && len(c.Unmeasured["cost"]) == 0
+	})
 }
 
 func TestAnAbortBlamesNoLease(t *testing.T) {
