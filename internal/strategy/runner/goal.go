@@ -94,9 +94,9 @@ func (s *Strategist) assess(l *loading, a *coordinator.AskStrategy) *judge.Repor
 		return nil
 	}
 	subject := judge.Subject{Context: s.ctx, Strategy: strategy, IgnoresCapacity: ignoresCapacity(l)}
-	report := subject.Assess(a.Input)
+	report := subject.Assess(l.maskTraps(a.Input))
 	if report != nil && report.Unplaceable > 0 {
-		if terms := s.termsOf(l, strategy, a.Input); terms != nil {
+		if terms := l.withExclusions(s.termsOf(l, strategy, a.Input), a.Input); terms != nil {
 			report.Unplaceable = min(report.Unplaceable, unplaceable(terms, a.Input))
 		}
 	}

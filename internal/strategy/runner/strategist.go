@@ -97,6 +97,8 @@ type loading struct {
 	exports         atomic.Int32 // see terms.go
 	// traps has a map for each type, from the labels of nodes to how Require fails for them. See traps.go.
 	traps sync.Map
+	// excluded has the exclusions of each type that has ever had any. See excluded.go.
+	excluded sync.Map
 	// probed has a map for each type, from the labels of nodes to the number of shards that probeGoal has tried there.
 	probed sync.Map
 }
@@ -441,12 +443,10 @@ func (s *Strategist) answer(a coordinator.AskStrategy) (coordinator.StrategyAnsw
 	}
 	s.warnOfCapacity(a, l)
 	actual := a.Input
-	a.Input = l.maskTraps(actual)
-	d := s.decide(strategy, &a)
-	s.count(&a, d.Calls())
+	d := s.decideWithoutTraps(l, strategy, &a)
 	out.Homes, out.Plan = d.Homes, d.Plan
 	out.MostShards = offerOf(strategy)
-	out.Record, out.Terms = d.InputDigest, s.termsOf(l, strategy, actual)
+	out.Record, out.Terms = d.InputDigest, l.withExclusions(s.termsOf(l, strategy, actual), actual)
 	out.Failure = s.failureFor(l, strategy, a.Input, d.Err)
 	return out, d
 }

@@ -42,7 +42,7 @@ func (s *Strategist) AskTerms(a coordinator.AskTerms) {
 		if err != nil {
 			return nil
 		}
-		return s.readTerms(l, strategy, &a)
+		return l.withExclusions(s.readTerms(l, strategy, &a), a.Input)
 	}
 	s.wg.Go(func() { s.cfg.Post(answerTerms(&a, read)) })
 }
@@ -81,9 +81,7 @@ func answerTerms(
 // readTerms returns nil if the terms cannot be had.
 func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinator.AskTerms) *constraint.Terms {
 	in := a.Input
-	if l.exports.Load() == exportsUnknown { // without nodes, this works even if the real input is too much for it
-		s.evaluate(l, strategy, &pluginapi.Snapshot{Type: in.Type, Owners: []uint32{pluginapi.NoOwner}})
-	}
+	s.learnExports(l, strategy, in.Type)
 	if e := l.exports.Load(); e == exportsUnknown || e == exportsRequire {
 		if terms := s.evaluate(l, strategy, in); terms != nil {
 			return terms
@@ -96,6 +94,13 @@ func (s *Strategist) readTerms(l *loading, strategy *host.Strategy, a *coordinat
 		return s.probeGoal(l, strategy, a)
 	}
 	return nil
+}
+
+// learnExports evaluates the terms without nodes, which works even if the real input is too much for a module.
+func (s *Strategist) learnExports(l *loading, strategy *host.Strategy, typ string) {
+	if l.exports.Load() == exportsUnknown {
+		s.evaluate(l, strategy, &pluginapi.Snapshot{Type: typ, Owners: []uint32{pluginapi.NoOwner}})
+	}
 }
 
 // evaluate calls a module for its terms, and notes what it exports. It returns nil unless some of them bind.

@@ -14,7 +14,7 @@ import (
 
 // One call evaluates a policy for all nodes, so a function that traps on the tags of one node fails the whole call.
 // That node is found by bisection. It counts as forbidden by every Require, and is left out of later calls until its
-// labels change.
+// labels change. This file does that for the terms that bind, and excluded.go for all others.
 
 // maxFailedCalls bounds the bisection of one evaluation. The next one goes on without the nodes that it has found.
 const maxFailedCalls = 64
@@ -39,6 +39,17 @@ func among(in *pluginapi.Snapshot, nodes []int, shards int) *pluginapi.Snapshot 
 		out.Nodes = append(out.Nodes, in.Nodes[n])
 	}
 	return out
+}
+
+// withCandidates is among for one shard, and keeps the candidates.
+func withCandidates(in *pluginapi.Snapshot, nodes []int) *pluginapi.Snapshot {
+	part := among(in, nodes, 1)
+	for j, n := range nodes {
+		if in.IsCandidate(n) {
+			part.Candidates = append(part.Candidates, j)
+		}
+	}
+	return part
 }
 
 func labelsOf(n *pluginapi.Node) string {
@@ -126,22 +137,40 @@ func (s *Strategist) evaluateInParts(l *loading, strategy *host.Strategy, in *pl
 	return out
 }
 
-// maskTraps returns the input for a decision. A linked policy evaluates its Require even for a node that is no
-// candidate, so one that is known to trap gets the labels of a candidate. The leader moves its shards by the real ones.
+// maskTraps returns the input for a decision, in which no excluded node is a candidate. A policy evaluates some terms
+// even for a node that is none, so one that is known to trap gets the labels of another. The leader moves its shards
+// by the real ones.
 func (l *loading) maskTraps(in *pluginapi.Snapshot) *pluginapi.Snapshot {
 	stored, _ := l.traps.Load(in.Type)
 	known, _ := stored.(map[string]string)
-	if len(known) == 0 || len(in.Candidates) == 0 {
+	excluded := l.exclusionsIn(in)
+	if len(known)+len(excluded) == 0 {
 		return in
 	}
-	out, like := *in, &in.Nodes[in.Candidates[0]]
+	isExcluded := func(n int) bool { return excluded.keyOf(&in.Nodes[n]) != "" }
+	traps := func(n pluginapi.Node) bool { return known[labelsOf(&n)] != "" || excluded.keyOf(&n) != "" }
+	out := *in
+	out.Candidates = slices.DeleteFunc(slices.Clone(in.Candidates), isExcluded)
+	like := slices.IndexFunc(in.Nodes, func(n pluginapi.Node) bool { return !traps(n) })
+	if len(out.Candidates) > 0 {
+		like = out.Candidates[0]
+	}
 	out.Nodes = slices.Clone(in.Nodes)
-	for n := range out.Nodes {
-		if node := &out.Nodes[n]; known[labelsOf(node)] != "" && !in.IsCandidate(n) {
-			node.Zone, node.Roles, node.Tags, node.Weight = like.Zone, like.Roles, like.Tags, like.Weight
+	for n, node := range in.Nodes {
+		if !traps(node) || out.IsCandidate(n) {
+			continue
+		}
+		if like >= 0 {
+			copyLabels(&out.Nodes[n], &in.Nodes[like])
+		} else {
+			copyLabels(&out.Nodes[n], &pluginapi.Node{Weight: node.Weight})
 		}
 	}
 	return &out
+}
+
+func copyLabels(to, from *pluginapi.Node) {
+	to.Zone, to.Roles, to.Tags, to.Weight = from.Zone, from.Roles, from.Tags, from.Weight
 }
 
 // failureFor is failureOf for a decision. If a policy's terms trap for one node alone, it names the first such node.
@@ -153,13 +182,7 @@ func (s *Strategist) failureFor(
 		return f
 	}
 	fails := func(nodes []int) bool {
-		part := among(in, nodes, 1)
-		for j, n := range nodes {
-			if in.IsCandidate(n) {
-				part.Candidates = append(part.Candidates, j)
-			}
-		}
-		_, err := strategy.Terms(s.ctx, part)
+		_, err := strategy.Terms(s.ctx, withCandidates(in, nodes))
 		return isFault(err)
 	}
 	nodes := make([]int, len(in.Nodes))
