@@ -69,6 +69,9 @@ func TestOnlyAModuleThatAsksGetsFractions(t *testing.T) {
 	require.Equal(t, want.Input, got.Input)
 	require.True(t, exact.Load.HasFractions(), "the caller's input is unchanged")
 
+	require.Equal(t, whole, old.Visible(exact))
+	require.Same(t, exact, asks.Visible(exact))
+
 	replayed, err := old.Replay(t.Context(), withFractions.Input, 0)
 	require.NoError(t, err)
 	require.Equal(t, []any{want.Output, want.Fuel}, []any{replayed.Record.Output, replayed.Record.Fuel})

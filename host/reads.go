@@ -96,8 +96,16 @@ func dropFractions(snap *pluginapi.Snapshot) {
 	snap.Load.Metrics = metrics
 }
 
-// SeesFractions reports whether the strategy gets the scaled figures of metrics.
-func (s *Strategy) SeesFractions() bool { return s.fractions }
+// Visible returns an input without the fractions of metrics, unless the strategy gets those. A strategy can only be
+// held to the figures that it sees.
+func (s *Strategy) Visible(in *pluginapi.Snapshot) *pluginapi.Snapshot {
+	if !in.Load.HasFractions() || s.fractions {
+		return in
+	}
+	whole := *in
+	dropFractions(&whole)
+	return &whole
+}
 
 // recordsWhole reports whether a record gets the whole input, and notes the time if that is large.
 func (s *Strategy) recordsWhole(rec *Record, snap *pluginapi.Snapshot) bool {

@@ -56,7 +56,7 @@ func countLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *limits {
 func readLimit(t *pluginapi.Term, in *pluginapi.Snapshot) (l limit, measured bool) {
 	l = limit{term: t, mean: 1, used: make([]uint64, len(t.Nodes)), most: slices.Clone(t.Nodes)}
 	l.guessed = make([]bool, len(t.Nodes))
-	shift, factor := 0, uint64(1)
+	shift, factor, scale := 0, uint64(1), pluginapi.WholeScale
 	switch t.Of {
 	case "#shards":
 		return l, true
@@ -71,10 +71,14 @@ func readLimit(t *pluginapi.Term, in *pluginapi.Snapshot) (l limit, measured boo
 			}
 		}
 	default:
-		l.values = in.Load.Metric(t.Of)
+		l.values, scale = in.Load.Scaled(t.Of)
 	}
 	for n, most := range l.most {
-		l.most[n] = min(most>>shift, 1<<46) * factor
+		if scale == pluginapi.WholeScale {
+			l.most[n] = min(most>>shift, 1<<46) * factor
+		} else {
+			l.most[n] = min(scale.Of(most), 1<<56)
+		}
 	}
 	var total, known uint64
 	for shard, v := range l.values {

@@ -14,16 +14,23 @@ func TestHardLimits(t *testing.T) {
 	metric := func(values ...uint32) pluginapi.ShardLoads {
 		return pluginapi.ShardLoads{Metrics: []pluginapi.ShardMetric{{Name: "heap", Values: values}}}
 	}
+	scaled := func(scale pluginapi.Scale, values ...uint32) pluginapi.ShardLoads {
+		load := metric(0, 0, 0)
+		load.Metrics[0].Scaled, load.Metrics[0].Scale = values, scale
+		return load
+	}
 	for name, c := range map[string]struct {
 		of     string
 		load   pluginapi.ShardLoads
 		shards []byte
 		needs  [2]uint64 // the least limit of each node under which shard 2 fits
 	}{
-		"shards":   {of: "#shards", needs: [2]uint64{3, 2}},
-		"selected": {of: "#shards", shards: []byte{0b110}, needs: [2]uint64{2, 2}},
-		"a metric": {of: "heap", load: metric(10, 30, 5), needs: [2]uint64{45, 35}},
-		"the mean": {of: "heap", load: metric(10, 30, unknown), needs: [2]uint64{60, 50}},
+		"shards":    {of: "#shards", needs: [2]uint64{3, 2}},
+		"selected":  {of: "#shards", shards: []byte{0b110}, needs: [2]uint64{2, 2}},
+		"a metric":  {of: "heap", load: metric(10, 30, 5), needs: [2]uint64{45, 35}},
+		"the mean":  {of: "heap", load: metric(10, 30, unknown), needs: [2]uint64{60, 50}},
+		"fractions": {of: "heap", load: scaled(1, 400_000, 600_000, 400_000), needs: [2]uint64{2, 1}},
+		"large":     {of: "heap", load: scaled(1e9, 1e9, 3e9, 2e9), needs: [2]uint64{6e12, 5e12}},
 		"traffic": {
 			of: "#traffic", load: pluginapi.ShardLoads{RateSlow: []uint32{1000, 1500, 1}}, needs: [2]uint64{3, 2},
 		},

@@ -40,6 +40,7 @@ type Report struct {
 
 // Assess asks for the goal, and compares the input's placement with it. It returns nil if the strategy states no goal.
 func (s *Subject) Assess(in *pluginapi.Snapshot) *Report {
+	in = s.Strategy.Visible(in)
 	goal, err := s.goal(in)
 	if err != nil {
 		return &Report{Error: strings.ToValidUTF8(err.Error(), "?")}

@@ -69,6 +69,12 @@ func parsingRig(t *testing.T, term string) func(zones ...string) (host.Decision,
 	}
 }
 
+// forbids reports whether terms for two nodes keep the second shard off one of them.
+func forbids(terms *constraint.Terms, node int) bool {
+	in := &pluginapi.Snapshot{Nodes: make([]pluginapi.Node, 2), Owners: []uint32{pluginapi.NoOwner, pluginapi.NoOwner}}
+	return terms.Of(in).Check(1, node).Forbids()
+}
+
 func TestATrapInAnyTermExcludesOnlyItsNode(t *testing.T) {
 	for _, term := range []string{
 		"balance", "prefer", "share", "spread", "limit", "hard limit", "require of one shard",
@@ -79,14 +85,14 @@ func TestATrapInAnyTermExcludesOnlyItsNode(t *testing.T) {
 			require.NoError(t, d.Err)
 			assert.Equal(t, []int{1, 1}, d.Homes.Nodes)
 			assert.Contains(t, terms.Failed[0], "boom")
-			assert.NotEmpty(t, terms.Broken(1, 0))
-			assert.Empty(t, terms.Broken(1, 1))
+			assert.True(t, forbids(terms, 0))
+			assert.False(t, forbids(terms, 1))
 
 			d, terms = allocate("16", "16")
 			require.NoError(t, d.Err)
 			assert.ElementsMatch(t, []int{0, 1}, d.Homes.Nodes, "its labels have changed")
 			assert.Empty(t, terms.Failed)
-			assert.Empty(t, terms.Broken(1, 0))
+			assert.False(t, forbids(terms, 0))
 		})
 	}
 }
