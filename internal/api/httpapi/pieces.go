@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -100,7 +101,7 @@ func (p *pieces) value(v reflect.Value) error {
 		return w.write(p)
 	}
 	switch t := v.Type(); {
-	case !grows(t):
+	case !grows(t), t.Implements(marshalerType):
 		text, err := marshal(v.Interface())
 		p.buf = append(p.buf, text...)
 		return err
@@ -184,4 +185,7 @@ func grows(t reflect.Type) bool {
 	return false
 }
 
-var writerType = reflect.TypeFor[writer]()
+var (
+	writerType    = reflect.TypeFor[writer]()
+	marshalerType = reflect.TypeFor[json.Marshaler]()
+)

@@ -1,9 +1,8 @@
 package spec
 
 import (
+	"encoding/json"
 	"errors"
-
-	"github.com/droverhq/drover/internal/encoding/jsonvalue"
 )
 
 // DeclaredLoad has the values that a name declares, by metric.
@@ -14,8 +13,8 @@ var errLoadForm = errors.New(`a load is an object with one number for each metri
 // UnmarshalJSON implements json.Unmarshaler. A metric that is null, as an empty column of a table gives it, is left
 // out: its value is unknown, and not 0.
 func (l *DeclaredLoad) UnmarshalJSON(text []byte) error {
-	values, err := jsonvalue.Decode[map[string]*float64](text)
-	if err != nil {
+	var values map[string]*float64
+	if json.Unmarshal(text, &values) != nil {
 		return errLoadForm
 	}
 	*l = DeclaredLoad{}
