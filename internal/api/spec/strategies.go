@@ -60,7 +60,8 @@ type ChangeBody struct {
 	Digest string `json:"digest,omitempty"`
 	// Revision, unless it is 0, must be that of the type's strategy. Unlike Digest, it also covers the configuration.
 	Revision uint64 `json:"revision,omitempty"`
-	// Force promotes a shadow despite its findings, and lets shards leave the Require of the active policy.
+	// Force promotes a shadow despite its findings, and lets shards leave the Require and the hard limits of the active
+	// policy.
 	Force bool `json:"force,omitempty"`
 }
 
@@ -94,8 +95,8 @@ type SwapBody struct {
 	// Signature is of the module, base64 of the 64 bytes of ed25519; the header
 	// Drover-Signature carries it beside a module that is a body of its own.
 	Signature string `json:"signature,omitempty"`
-	// Force activates the strategy despite its findings, and lets shards leave the Require of the active policy. It
-	// travels as the parameter force.
+	// Force activates the strategy despite its findings, and lets shards leave the Require and the hard limits of the
+	// active policy. It travels as the parameter force.
 	Force bool `json:"-"`
 }
 

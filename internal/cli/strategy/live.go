@@ -176,7 +176,7 @@ those.
 
 The strategy is first rehearsed on a copy of the cluster's state. Its findings refuse the swap,
 unless the type has on_finding = "warn". A swap that takes shards out of the active policy's Require
-names them, and needs --force.
+or hard limits names them, and needs --force.
 
 The swap is recorded before the coordinator has loaded the module. With --wait, the command returns
 after the strategy's first decision, or once it is active and has nothing to decide, for example
@@ -290,7 +290,8 @@ func waitFlag(cmd *cobra.Command) *time.Duration {
 }
 
 func forceFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("force", false, "activate the strategy despite its findings, or if shards leave a Require")
+	return cmd.Flags().Bool("force", false,
+		"activate the strategy despite its findings, or if shards leave a Require or a hard limit")
 }
 
 func checkWait(cmd *cobra.Command, wait time.Duration) error {

@@ -131,12 +131,13 @@ further rollback goes back one more step.
 
 With --from, nothing changes if a different strategy is active, so a retry cannot roll back twice.
 
-A rollback that takes shards out of the active policy's Require names them, and needs --force.`,
+A rollback needs --force if it takes shards out of the active policy's Require, or loosens one of
+its hard limits.`,
 		Example: "  drover strategy rollback counter",
 		Args:    command.Wants("TYPE"),
 	}
 	from := cmd.Flags().String("from", "", "roll back only if the active strategy has this `sha256:HEX` digest")
-	force := cmd.Flags().Bool("force", false, "roll back although shards leave a Require")
+	force := cmd.Flags().Bool("force", false, "roll back although shards leave a Require or a hard limit")
 	return changeCommand(cmd, from, func(ctx context.Context, c *client.Client, typ string) (spec.StrategyView,
 		error) {
 		body := spec.ChangeBody{Type: sharding.TypeName(typ), Digest: *from, Force: *force}

@@ -23,7 +23,7 @@ import (
 )
 
 // A change is checked against the terms of the old and the new policy. The node that proposes it checks the metrics,
-// which only files declare. The leader checks Require, since it knows the nodes and the standbys.
+// which only files declare. The leader checks Require and hard limits, since it knows the nodes and the standbys.
 
 // ruleRequire names the warning about rules that could not be compared.
 const ruleRequire = "require"
@@ -163,10 +163,10 @@ func termsTimedOut(spec protocol.StrategySpec) timedOutError {
 	}}
 }
 
-// ruleCheck is the leader's check of one change against Require.
+// ruleCheck is the leader's check of one change against the binding terms.
 type ruleCheck struct {
 	typ   sharding.TypeName
-	force bool // shards may leave their rules
+	force bool // shards may leave their rules and hard limits
 	// returns is set for a rollback. Standbys do not refuse it, because they have the data already.
 	returns bool
 	// promotes is set for a promotion.
@@ -245,8 +245,8 @@ func (s *Service) checkRules(ctx context.Context, c *ruleCheck, next protocol.St
 	})
 }
 
-// run refuses a change that takes shards out of their rules, or brings a Require to a type with standbys, or a term
-// for some numbers to a named type.
+// run refuses a change that takes shards out of their rules, loosens a hard limit, or brings a Require to a type with
+// standbys, or a term for some numbers to a named type.
 func (c *ruleCheck) run(state ruleInput, next protocol.StrategySpec, read TermsReader) error {
 	active, in, standbys, byDefault := state.active, state.in, state.standbys, state.byDefault
 	if state.maxNames > 0 && !sameTerms(active, next) {
@@ -265,7 +265,7 @@ func (c *ruleCheck) run(state ruleInput, next protocol.StrategySpec, read TermsR
 	}
 	before, unread := read(active, in)
 	var after runner.Declared // a policy that fails has no rules, and the rehearsal reports it
-	if mayHaveStandbys || len(before.Require) > 0 {
+	if mayHaveStandbys || before.Bind() {
 		var err error
 		after, err = read(next, in)
 		if isTimeout(err) {
@@ -285,6 +285,9 @@ func (c *ruleCheck) run(state ruleInput, next protocol.StrategySpec, read TermsR
 	}
 	if unread != nil {
 		return c.uncompared(active, next, unread)
+	}
+	if err := c.compareLimits(active, next, before, after, in); err != nil {
+		return err
 	}
 	if len(before.Require) == 0 {
 		return nil
@@ -355,6 +358,25 @@ func (c *ruleCheck) compareAbsent(active, next protocol.StrategySpec, in *plugin
 	return nil
 }
 
+// compareLimits refuses a change that drops a hard limit, or raises it for one of the present nodes.
+func (c *ruleCheck) compareLimits(
+	active, next protocol.StrategySpec, before, after runner.Declared, in *pluginapi.Snapshot,
+) error {
+	if len(in.Nodes) == 0 { // both were evaluated for this node instead
+		in = runner.OneNode(in.Type, len(in.Owners), pluginapi.Node{})
+	}
+	limit := before.Freed(&after.Terms, in).Limit
+	if limit == "" {
+		return nil
+	}
+	return &problem.Error{
+		Kind: problem.RefusedStrategy,
+		Detail: fmt.Sprintf("%s drops or loosens the hard %s of %s, so the shards of %s could exceed it",
+			next.Source, limit, active.Source, c.typ),
+		Hint: c.forceHint(next),
+	}
+}
+
 // compare refuses a change that releases shards from their rules on the nodes of a snapshot.
 func (c *ruleCheck) compare(
 	active, next protocol.StrategySpec, before, after runner.Declared, in *pluginapi.Snapshot,
@@ -390,14 +412,14 @@ func (c *ruleCheck) forceHint(next protocol.StrategySpec) string {
 // uncompared handles an active strategy that does not state its terms. One that fails to may well have rules. One that
 // is missing or not trusted is not run, and replacing it is the documented repair.
 func (c *ruleCheck) uncompared(active, next protocol.StrategySpec, cause error) error {
-	text := fmt.Sprintf("cannot tell whether shards of %s would leave a Require of %s: %s", c.typ, active.Source,
+	text := fmt.Sprintf("cannot tell whether shards of %s would leave a Require or a hard limit of %s: %s", c.typ, active.Source,
 		bounded(problem.Detail(cause)))
 	if _, failed := errors.AsType[*host.CallError](cause); failed || isTimeout(cause) {
 		return &problem.Error{Kind: problem.RefusedStrategy, Detail: text, Hint: c.forceHint(next)}
 	}
 	c.warnings = append(c.warnings, problem.Finding{
 		Rule: ruleRequire, Severity: string(host.SeverityWarning), Message: text,
-		Fix: "if it had a Require, check that the new strategy has it too",
+		Fix: "if it had a Require or a hard limit, check that the new strategy has it too",
 	})
 	return nil
 }

@@ -107,6 +107,52 @@ func TestLeavingARuleNeedsForce(t *testing.T) {
 	}
 }
 
+func hardLimit(most uint64) pluginapi.Term {
+	return pluginapi.Term{Kind: pluginapi.TermLimit, Name: "places", Of: "#shards", Hard: true, Nodes: []uint64{most}}
+}
+
+func TestLooseningAHardLimitNeedsForce(t *testing.T) {
+	t.Parallel()
+	ordinary := hardLimit(10)
+	ordinary.Hard = false
+	for name, c := range map[string]struct {
+		next    []byte
+		refused bool
+	}{
+		"no terms":     {variant(t, 1), true},
+		"higher":       {policy(t, hardLimit(11)), true},
+		"ordinary":     {policy(t, ordinary), true},
+		"lower":        {policy(t, hardLimit(9)), false},
+		"another term": {policy(t, hardLimit(10), balance("#bytes")), false},
+	} {
+		a := newTown(t).add("a", fileOf(t, policy(t, hardLimit(10))))
+		err := a.swapTo(c.next, false)
+		if c.refused {
+			require.Equal(t, problem.RefusedStrategy, kindOf(err), name)
+			assert.ErrorContains(t, err, `hard Limit "places"`, name)
+			assert.Contains(t, hintOf(err), "--force", name)
+			err = a.swapTo(c.next, true)
+		}
+		require.NoError(t, err, name)
+	}
+}
+
+func TestAHardLimitIsComparedWithoutWorkersAndInARollback(t *testing.T) {
+	t.Parallel()
+	read := func(s protocol.StrategySpec, in *pluginapi.Snapshot) (d runner.Declared, _ error) {
+		d.Limits = []pluginapi.Term{hardLimit(uint64(s.Digest[0]))}
+		return d, nil
+	}
+	state := ruleInput{
+		active: protocol.StrategySpec{Digest: digest.Digest{10}},
+		in:     &pluginapi.Snapshot{Type: "ledger", Owners: []uint32{pluginapi.NoOwner}},
+	}
+	rollback := ruleCheck{typ: "ledger", returns: true}
+	require.NoError(t, rollback.run(state, protocol.StrategySpec{Digest: digest.Digest{9}}, read))
+	err := rollback.run(state, protocol.StrategySpec{Digest: digest.Digest{11}}, read)
+	assert.Contains(t, hintOf(err), "rollback ledger --force")
+}
+
 func TestRollbackOutOfARuleNeedsForce(t *testing.T) {
 	t.Parallel()
 	w := newTown(t)
