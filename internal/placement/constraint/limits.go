@@ -2,6 +2,7 @@ package constraint
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/droverhq/drover/pluginapi"
 )
@@ -12,6 +13,8 @@ import (
 type limits struct {
 	in   *pluginapi.Snapshot
 	list []limit
+	// metrics has the hard limits on the metrics of the application, with or without figures.
+	metrics []limit
 	// unmeasured says that a hard limit is not checked, because none of its shards has a figure.
 	unmeasured bool
 }
@@ -38,9 +41,12 @@ func countLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *limits {
 			continue
 		}
 		l, measured := readLimit(t, in)
+		l.label = t.Kind.Label(t.Name, index)
 		if measured {
-			l.label = t.Kind.Label(t.Name, index)
 			ls.list = append(ls.list, l)
+		}
+		if !strings.HasPrefix(t.Of, "#") {
+			ls.metrics = append(ls.metrics, l)
 		}
 		ls.unmeasured = ls.unmeasured || !measured
 	}
@@ -123,6 +129,22 @@ func (ls *limits) exceeded(q query, node int) string {
 			needed += l.used[node] + l.sum(q.arriving)
 		}
 		if l.term.Selects(q.shard) && needed > l.most[node]+freed {
+			return l.label
+		}
+	}
+	return ""
+}
+
+// isExceeded reports whether a node is over a limit.
+func (ls *limits) isExceeded(node int) bool {
+	return slices.ContainsFunc(ls.list, func(l limit) bool { return l.used[node] > l.most[node] })
+}
+
+// unmeasuredBy returns the label of the first limit on a metric for which a shard has no figure, or "".
+func (ls *limits) unmeasuredBy(shard uint32) string {
+	for k := range ls.metrics {
+		l := &ls.metrics[k]
+		if l.term.Selects(shard) && (len(l.values) == 0 || l.values[shard] == pluginapi.UnknownLoad) {
 			return l.label
 		}
 	}

@@ -46,9 +46,10 @@ type Evaluation struct {
 	Seq, Call uint64 // the number of the strategy, and the ID of the call
 	Terms     *Terms
 	Input     *pluginapi.Snapshot
-	Members   []sharding.Member    // the process of each node of Input
-	Load      pluginapi.ShardLoads // of all shards, whatever Input shows of them
-	At        sharding.Instant     // when Load was read
+	Members   []sharding.Member     // the process of each node of Input
+	Load      pluginapi.ShardLoads  // of all shards, whatever Input shows of them
+	At        sharding.Instant      // when Load was read
+	Declared  metadata.Declarations // of the names, at that time
 }
 
 // Update takes an evaluation, and reports false if that is outdated.
@@ -65,7 +66,7 @@ func (s *Set) Update(e Evaluation) bool {
 	if p.terms.Bind() || p.terms.Status == protocol.RequireNotFound {
 		p.members = append([]sharding.Member{}, e.Members...)
 	}
-	s.usage.setLoad(e.Load, e.At)
+	s.usage.setLoad(e.Load, e.At, e.Declared)
 	return true
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -29,16 +30,19 @@ const (
 type usage struct {
 	load       pluginapi.ShardLoads
 	loadAt     sharding.Instant
-	awaitUntil sharding.Instant // the end of firstFigures; 0 if no shard had an owner when the term began
+	declared   metadata.Declarations // that load includes
+	awaitUntil sharding.Instant      // the end of firstFigures; 0 if no shard had an owner when the term began
 
 	reservations []*Reservation
 	reserved     map[sharding.Member]int // how many shards they bring to each node
 
-	counted *limits // of the log and the reservations; nil after any change
+	counted *limits   // of the log and the reservations; nil after any change
+	starts  slowStart // is counted along with that
 }
 
-func (u *usage) setLoad(load pluginapi.ShardLoads, at sharding.Instant) {
-	u.load, u.loadAt, u.counted = load, at, nil
+func (u *usage) setLoad(load pluginapi.ShardLoads, at sharding.Instant, declared metadata.Declarations) {
+	u.load, u.loadAt, u.declared = load, at, declared
+	u.counted = nil
 }
 
 // Reservation holds room for shards that the log has not given to their nodes yet.
@@ -120,17 +124,28 @@ func (s *Set) HasLimits() bool {
 	return len(s.Policy.terms.Limits) > 0 && s.Policy.Binds() && !s.IgnoresLimits
 }
 
+// IsOverLimit reports whether a node holds more than a hard limit allows, with the shards on their way to it.
+func (s *Set) IsOverLimit(slot uint32) bool {
+	if !s.HasLimits() {
+		return false
+	}
+	node := s.Policy.at(s.t.Node(slot))
+	return node.evaluated && s.limits().isExceeded(node.index)
+}
+
 // limits returns the present count. It needs HasLimits.
 func (s *Set) limits() *limits {
 	u := &s.usage
-	if now := s.leader.Now(); now >= u.loadAt.Add(figuresLast) {
-		u.setLoad(s.leader.Loads(), now)
+	now, declared := s.leader.Now(), metadata.DeclarationsOf(s.t)
+	if now >= u.loadAt.Add(figuresLast) || declared != u.declared {
+		u.setLoad(s.leader.Loads(), now, declared)
 	}
 	if u.counted != nil {
 		return u.counted
 	}
 	s.leader.Charge(int(s.t.NumShards()), costOfCount)
 	u.counted = countLimits(s.Policy.terms.Limits, s.loggedPlacement())
+	u.starts = s.countStarts()
 	for _, r := range u.reservations {
 		for _, a := range r.arrivals {
 			s.count(a.shard, a.at)
@@ -160,6 +175,8 @@ func (s *Set) loggedPlacement() *pluginapi.Snapshot {
 // count adds a shard that is on its way to a member to the present count.
 func (s *Set) count(shard uint32, at sharding.Member) {
 	if shard < s.t.NumShards() { // the type may have shrunk since it was reserved
-		s.usage.counted.arrive(shard, s.Policy.input.NodeIndex(string(at.Node)))
+		node := s.Policy.input.NodeIndex(string(at.Node))
+		s.usage.counted.arrive(shard, node)
+		s.usage.starts.arrive(s.usage.counted.unmeasuredBy(shard) != "", node)
 	}
 }

@@ -19,6 +19,10 @@ type Leader interface {
 	MaySwap() bool
 	// Loads returns the present figures of the type's shards.
 	Loads() pluginapi.ShardLoads
+	// SlowStart reports whether shards without figures start slowly. They do on workers.
+	SlowStart() bool
+	// AwaitsFigure reports whether a shard with an owner has yet to run for FirstFigureTimeout.
+	AwaitsFigure(shard uint32) bool
 	// Quarantined reports whether a shard is in quarantine.
 	Quarantined(shard uint32) bool
 	// Spare returns the worker that is kept for such shards, or zero.
@@ -70,6 +74,7 @@ var constraints = [NumKinds]struct {
 	HardLimit:      {check: (*Set).checkHardLimit},
 	UnknownTerms:   {check: (*Set).checkTermsKnown},
 	UnknownFigures: {check: (*Set).checkFiguresKnown},
+	SlowStart:      {check: (*Set).checkSlowStart, overridable: true}, // a request is for one shard
 }
 
 // Check returns whether a shard may go to a node, or stay there.

@@ -20,6 +20,7 @@ const (
 	HardLimit                  // a hard limit of the policy
 	UnknownTerms               // the policy has not been evaluated for the node
 	UnknownFigures             // a new leader lacks the figures of the node's shards
+	SlowStart                  // the shard has no figure, and the worker has enough such shards
 	NumKinds
 )
 
@@ -62,6 +63,8 @@ var kinds = [NumKinds]struct {
 		"see drover strategy list, and try again"},
 	UnknownFigures: {"unknown figures", Pending, "the leader is new, and waits for the figures of %[1]s",
 		"try again in a few seconds"},
+	SlowStart: {"slow start", Pending, "it has no figure for the policy's hard %[2]s, so it waits until the newest " +
+		"shards of %[1]s have been measured", "declare its load"},
 }
 
 // String returns the kind's name.

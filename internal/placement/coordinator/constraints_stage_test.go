@@ -150,7 +150,7 @@ func standbyStage(t *testing.T) *stage {
 	return nodeStage(t, "t", protocol.PersistEmbedded, 1, "a", "x")
 }
 
-// arrange places the shards, and gives the type a scheduler whose facts the stage controls.
+// arrange places the shards.
 func (s *stage) arrange() *stage {
 	s.script = &script{most: map[string]uint64{}}
 	s.readTerms().script = s.script
@@ -160,24 +160,31 @@ func (s *stage) arrange() *stage {
 	}
 	s.mustAsk(s.pinOf(ballast, "x"))
 	s.bringTo("a")
-
-	t := s.m.state.Type(s.typ)
-	r := s.m.run(t)
-	v := &scheduler.View{Type: t, Leader: &newLeader{Leader: &view{s.m, r, t}}}
-	if s.workers != nil {
-		v.Fleet = quarantining{s.m.fleetOf(t), s}
-	}
-	r.scheduler.StopFollowing()
-	r.scheduler = scheduler.New(&s.m.schedulers, v)
-	r.scheduler.Start(v.Living())
+	s.replaceScheduler(time.Hour)
 	s.runFor(time.Second)
 	return s
 }
 
-// newLeader makes a scheduler wait for figures throughout a story. Its first question is when the term has begun.
+// replaceScheduler gives the type one whose facts the stage controls. It counts as a new leader for some time.
+func (s *stage) replaceScheduler(isNewFor time.Duration) {
+	t := s.m.state.Type(s.typ)
+	r := s.m.run(t)
+	v := &scheduler.View{Type: t, Leader: &newLeader{Leader: &view{s.m, r, t}, isNewFor: isNewFor}}
+	if s.workers != nil {
+		v.Fleet = stagedFleet{s.m.fleetOf(t), s}
+	}
+	r.scheduler.StopFollowing()
+	r.scheduler = scheduler.New(&s.m.schedulers, v)
+	r.scheduler.Start(v.Living())
+	r.placed = false
+}
+
+// newLeader makes a scheduler wait for figures for longer or shorter than usual. Its first question is when the term
+// has begun.
 type newLeader struct {
 	scheduler.Leader
-	asked bool
+	isNewFor time.Duration
+	asked    bool
 }
 
 func (l *newLeader) Now() sharding.Instant {
@@ -185,15 +192,17 @@ func (l *newLeader) Now() sharding.Instant {
 		return l.Leader.Now()
 	}
 	l.asked = true
-	return l.Leader.Now().Add(time.Hour)
+	return l.Leader.Now().Add(l.isNewFor - 5*time.Second)
 }
 
-type quarantining struct {
+type stagedFleet struct {
 	scheduler.Fleet
 	stage *stage
 }
 
-func (f quarantining) Quarantined(i uint32) bool { return i == subject && f.stage.quarantined }
+func (f stagedFleet) Quarantined(i uint32) bool { return i == subject && f.stage.quarantined }
+
+func (stagedFleet) HasRunFor(sharding.Instant, uint32, time.Duration) bool { return false }
 
 func (s *stage) record() protocol.ShardRecord { return s.m.state.Type(s.typ).Record(subject) }
 
@@ -277,6 +286,16 @@ func (s *stage) setWorkers(key string, edit func(*protocol.WorkerSettings)) {
 
 func (s *stage) allowOneShard() {
 	s.setWorkers("worker.max_shards", func(w *protocol.WorkerSettings) { w.MaxShards = 1 })
+}
+
+// awaitBallast limits a metric that only a name without a worker has. The leader waits for the first figure of the
+// ballast.
+func (s *stage) awaitBallast() {
+	load := protocol.DeclaredLoad{{Metric: "cost", Value: protocol.FigureOf(1)}}
+	s.workers.edit(protocol.EditNames{Put: []protocol.NamedShard{{Name: "known", Require: "name=z", Load: load}}})
+	s.setWorkers("worker.timeout", func(w *protocol.WorkerSettings) { w.Timeout = time.Hour.Milliseconds() })
+	s.swap(func(p *script) { p.limitsCost = true })
+	s.replaceScheduler(0)
 }
 
 func (s *stage) setUnhealthy(worker, why string) {

@@ -18,8 +18,8 @@ import (
 )
 
 // outcomes has a row for each way in which a source chooses an owner, and a column for each constraint. In each story
-// the source wants the shard on node x, and the constraint refuses x. The last three refuse every node. A cell says
-// where the shard ends:
+// the source wants the shard on node x, and the constraint refuses x. A quarantine and unknown terms or figures refuse
+// every node. A cell says where the shard ends:
 //
 //	x  on x. An operator overrides a quarantine, and a shard whose owner fails goes wherever its data is.
 //	a  on its first owner
@@ -27,34 +27,35 @@ import (
 //	-  without an owner
 //	.  the two cannot meet, because that constraint is only for workers
 const outcomes = `
-	allocation               x y y y y y - - -
-	allocation by the hash   x y y y y y - - -
-	allocation for a pin     x y y y y - - - -
-	allocation when kept     x y y y y y - - -
-	allocation to follow     x y . y . y . - -
-	evacuation               x y y y y y a a a
-	evacuation to a standby  x x . x . x . x x
-	slow evacuation          x y . y . y . a a
-	pin                      x a a a a a a a a
-	shutdown of a worker     x y y y y y - a a
-	shutdown to a standby    x x . x . x . x x
-	drain                    x y y y y y a a a
-	drain to follow          x y . y . y . a a
-	displacement             x y y y y y a a a
-	colocation               x a . a . a . a a
-	reallocation             x y . y . y . a a
-	return                   x a . a . a . a a
-	return after a drain     x a . a . a . a a
-	preferred standby        x a . a . a . a a
-	preferred node           x a a a a a a a a
-	rebalance                x a a a a a a a a
-	operator                 x a a a a a x a a
-	failover                 x x . x . x . x x`
+	allocation               x y y y y y - - - y
+	allocation by the hash   x y y y y y - - - -
+	allocation for a pin     x y y y y - - - - -
+	allocation when kept     x y y y y y - - - -
+	allocation to follow     x y . y . y . - - .
+	evacuation               x y y y y y a a a y
+	evacuation to a standby  x x . x . x . x x .
+	slow evacuation          x y . y . y . a a .
+	pin                      x a a a a a a a a a
+	shutdown of a worker     x y y y y y - a a y
+	shutdown to a standby    x x . x . x . x x .
+	drain                    x y y y y y a a a y
+	drain to follow          x y . y . y . a a .
+	displacement             x y y y y y a a a y
+	colocation               x a . a . a . a a .
+	reallocation             x y . y . y . a a .
+	return                   x a . a . a . a a .
+	return after a drain     x a . a . a . a a .
+	preferred standby        x a . a . a . a a .
+	preferred node           x a a a a a a a a a
+	rebalance                x a a a a a a a a a
+	operator                 x a a a a a x a a x
+	failover                 x x . x . x . x x .`
 
 // columns has the constraint of each column of outcomes.
 var columns = []constraint.Kind{
 	constraint.None, constraint.TypeRule, constraint.NameRule, constraint.PolicyRule, constraint.MaxShards,
 	constraint.HardLimit, constraint.Quarantine, constraint.UnknownTerms, constraint.UnknownFigures,
+	constraint.SlowStart,
 }
 
 // choosesNoNode has the sources that never give a shard to another node.
@@ -109,6 +110,7 @@ var refuseX = map[constraint.Kind]func(*stage){
 	constraint.Quarantine:     func(s *stage) { s.quarantined = true },
 	constraint.UnknownTerms:   func(s *stage) { s.swap(func(p *script) { p.hidesTerms = true }) },
 	constraint.UnknownFigures: func(s *stage) { s.swap(func(p *script) { p.limitsCost = true }) },
+	constraint.SlowStart:      (*stage).awaitBallast,
 }
 
 func TestEverySourceObeysEveryConstraint(t *testing.T) {
@@ -153,7 +155,7 @@ func (story story) check(t *testing.T, kind constraint.Kind, want string) {
 
 func TestExplainAndARefusedMoveGiveTheSameVerdict(t *testing.T) {
 	for kind := constraint.None + 1; kind < constraint.NumKinds; kind++ {
-		if kind == constraint.Quarantine { // it refuses no request
+		if kind == constraint.Quarantine || kind == constraint.SlowStart { // these refuse no request
 			continue
 		}
 		t.Run(kind.String(), func(t *testing.T) {

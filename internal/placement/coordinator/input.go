@@ -78,7 +78,9 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 		}
 		return nil
 	}
-	m.charge(m.loads.Fill(in, t, members, index, copying), costOfInput)
+	limited, known := v.r.policy().LimitedMetrics()
+	isLimited := func(metric string) bool { return !known || slices.Contains(limited, metric) }
+	m.charge(m.loads.Fill(in, t, members, index, copying, isLimited), costOfInput)
 	return in, members
 }
 

@@ -41,6 +41,13 @@ func (oneFreePlace) Policy(c *policy.Config) policy.Policy {
 	return p
 }
 
+// onlyPlaces has the limit of oneFreePlace, and balances no metric.
+type onlyPlaces struct{}
+
+func (onlyPlaces) Policy(c *policy.Config) policy.Policy {
+	return policy.Policy{Limit: oneFreePlace{}.Policy(c).Limit}
+}
+
 // shortPlans plans fewer moves than it is offered, like a strategy that saves fuel.
 type shortPlans struct{ leastshard.Strategy }
 
@@ -68,6 +75,7 @@ var namedPolicies = map[[32]byte]pluginapi.Strategy{
 	specOf("five").Digest: policy.Strategy[roomForFive]{}, specOf("five too").Digest: policy.Strategy[roomForFive]{},
 	specOf("cost").Digest:           policy.Strategy[evenCost]{},
 	specOf("one free place").Digest: policy.Strategy[oneFreePlace]{},
+	specOf("places").Digest:         policy.Strategy[onlyPlaces]{},
 	specOf("short plans").Digest:    shortPlans{},
 }
 

@@ -94,7 +94,7 @@ func New(cfg Config) *Machine {
 	m.schedulers.Config = scheduler.Config{
 		Self: cfg.Self, RebalanceInterval: cfg.RebalanceInterval, MoveCooldown: cfg.MoveCooldown, Settle: cfg.Settle,
 		ReplaceAfter: cfg.ReplaceAfter, CopyBudget: cfg.CopyBudget, CopyRate: cfg.CopyRate, Off: cfg.Off.Health,
-		OffRules: cfg.Off.Rules,
+		OffRules: cfg.Off.Rules, Modelled: cfg.Off.Workers.Calls,
 	}
 	m.reset()
 	return m

@@ -28,8 +28,8 @@ func newCostRig(t *testing.T, costs ...float64) *costRig {
 	r.startWorker()
 	r.w.call.Name = "large"
 	r.put(items("n", len(costs), "")...)
+	r.until(func() bool { return r.running() == len(costs) })
 	r.run(2 * workerLease)
-	require.Equal(t, len(costs), r.running())
 	return r
 }
 

@@ -24,6 +24,8 @@ func (v *view) SplitDelay(i uint32) sharding.Instant { return v.m.drainAt(v.r, v
 func (v *view) Age(i uint32) (time.Duration, uint8)  { return v.m.loads.Age(v.t, i) }
 func (v *view) ForgetMetrics(i uint32)               { v.m.loads.ForgetMetrics(v.t, i) }
 
+func (v *view) Size(metric string, i uint32) protocol.Figure { return v.m.loads.Size(v.t, metric, i) }
+
 func (v *view) Leading() *scheduler.Scheduler {
 	if leading := v.t.LeadingType(); leading != nil {
 		return v.m.run(leading).scheduler

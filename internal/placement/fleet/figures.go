@@ -41,7 +41,7 @@ func (f *Fleet) Figures(now sharding.Instant) Figures {
 		case !f.t.Wanted(i) || f.Quarantined(i):
 		case f.isStuck(now, last):
 			v.Stuck++
-		case now.Sub(last.at) < failureMemory && !f.hasRunFor(now, i, healthGrace):
+		case now.Sub(last.at) < failureMemory && !f.HasRunFor(now, i, healthGrace):
 			v.Failing++
 		}
 	}

@@ -59,8 +59,8 @@ func (f *Fleet) followItem(i uint32) {
 	}
 }
 
-// hasRunFor reports whether a shard has run for some time, since it last failed or got its data.
-func (f *Fleet) hasRunFor(now sharding.Instant, i uint32, d time.Duration) bool {
+// HasRunFor reports whether a shard has run for some time, since it last failed or got its data.
+func (f *Fleet) HasRunFor(now sharding.Instant, i uint32, d time.Duration) bool {
 	return now.Sub(cmp.Or(f.shards.ranAt[i], now)) > d
 }
 
@@ -69,7 +69,7 @@ func (f *Fleet) hasRunFor(now sharding.Instant, i uint32, d time.Duration) bool 
 // against a worker that serves nothing, and its further ones against none.
 func (f *Fleet) blamesWorker(now sharding.Instant, s *session, i uint32, next failure) bool {
 	return len(next.all) == 1 &&
-		(!f.t.Named() || f.hasRunFor(now, i, failureWindow) || next.count == 1 && !s.health.serves)
+		(!f.t.Named() || f.HasRunFor(now, i, failureWindow) || next.count == 1 && !s.health.serves)
 }
 
 // Describe adds the names and data of the grants that a call has not listed to its reply, within a budget of bytes. It

@@ -149,7 +149,7 @@ func (f *Fleet) reviewShards(now sharding.Instant, n uint32, s *session, c *work
 	}
 	owned := slices.DeleteFunc(t.ShardsOf(n), func(i uint32) bool { return t.Owner(i) != n })
 	s.health.serves = slices.ContainsFunc(owned, func(i uint32) bool {
-		return listed[i] == running && f.hasRunFor(now, i, healthGrace) // a handler counts as started at once
+		return listed[i] == running && f.HasRunFor(now, i, healthGrace) // a handler counts as started at once
 	})
 	f.discountWaits(now, seen, owned)
 	for _, i := range owned {

@@ -64,7 +64,7 @@ func (f *Fleet) Trouble(now sharding.Instant, i uint32) Trouble {
 	switch {
 	case d != nil && (d.quarantines > 0 || d.suspects == 1 && d.count > suspectAfter):
 		return Deadly
-	case repeats && lately && !f.hasRunFor(now, i, recoveredAfter):
+	case repeats && lately && !f.HasRunFor(now, i, recoveredAfter):
 		return Failing
 	case f.isStuck(now, last) && f.t.Newest(last.worker) != 0: // its owner may have run it all the time
 		return Failing

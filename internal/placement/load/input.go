@@ -14,7 +14,7 @@ import (
 // shards of a type that are being copied to a new owner. Fill returns how many shards of followers it has visited.
 func (lt *Table) Fill(
 	in *pluginapi.Snapshot, t *metadata.Type, members []sharding.Member, index []uint32,
-	copying func(*metadata.Type) []uint32,
+	copying func(*metadata.Type) []uint32, isLimited Limited,
 ) (visited int) {
 	all, others := make([]loadTotal, len(members)), make([]loadTotal, len(members))
 	for slot, total := range lt.totals {
@@ -26,13 +26,13 @@ func (lt *Table) Fill(
 		return !f.CanFollow(t)
 	})
 	loads, visited := lt.groupLoads(t, followers, all, index)
+	lt.fillMetrics(in, t, followers, isLimited)
 	if loads == nil {
 		return 0
 	}
 	lt.fillAges(t, &in.Load)
 	loads.fillTraffic(&in.Load)
 	loads.fillState(&in.Load)
-	lt.fillMetrics(in, t, followers)
 
 	if len(lt.state.AllTypes()) > 1 {
 		copy(others, all)

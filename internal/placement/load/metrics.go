@@ -176,10 +176,10 @@ func (lt *Table) columnsOf(t *metadata.Type) []*column {
 
 // fillMetrics adds the metrics of a type and its followers to a strategy's input. Those of one name are summed, and a
 // sum is unknown if one of its terms is.
-func (lt *Table) fillMetrics(in *pluginapi.Snapshot, t *metadata.Type, followers []*metadata.Type) {
+func (lt *Table) fillMetrics(in *pluginapi.Snapshot, t *metadata.Type, followers []*metadata.Type, isLimited Limited) {
 	var sums []metricSum
-	for _, c := range lt.columnsOf(t) {
-		sums = append(sums, newMetricSum(c.name, slices.Clone(c.values)))
+	for _, c := range lt.columnsWithDeclared(t, isLimited) {
+		sums = append(sums, newMetricSum(c.name, c.values))
 	}
 	for _, f := range followers {
 		for _, c := range lt.columnsOf(f) {

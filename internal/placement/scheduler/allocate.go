@@ -119,17 +119,19 @@ func (a *allocator) run() {
 		shards = p.preallocate(a, shards)
 	}
 	if possible {
-		shards = v.nextPart(a.firstToStart(a.nextClass(shards)), len(a.hosts.candidates))
+		shards = a.largestFirst(a.withinSlowStart(a.nextClass(shards)))
+		shards = v.nextPart(a.withinStartRate(shards), len(a.hosts.candidates))
 	}
 	switch {
 	case len(shards) == 0:
 	case !possible: // a change of the candidates asks again at once
 		a.postpone(shards, v.nextInterval())
 		a.warnNoCandidates(len(shards))
-	case len(shards) > v.unownedPerCall():
-		a.next = 0
-		a.askForOwners(Allocation, shards[:v.unownedPerCall()])
 	default:
+		if len(shards) > v.unownedPerCall() {
+			a.next, shards = 0, shards[:v.unownedPerCall()]
+		}
+		slices.Sort(shards)
 		a.askForOwners(Allocation, shards)
 	}
 }
@@ -166,7 +168,7 @@ func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 		}
 		verdict := v.finalVerdict(i, owners[k])
 		if !verdict.Permits() && !v.config.OffRules.PolicyHome {
-			a.postpone([]uint32{i}, v.nextInterval())
+			a.postpone([]uint32{i}, v.retryAfter(verdict))
 			a.needsRoom(i)
 			a.refusals.record(&Intent{Shard: i, Cause: Allocation}, refusal{reason: verdict.String()})
 			continue
@@ -207,18 +209,6 @@ func (a *allocator) assign(c *Call, r *Reply, owners []sharding.Member) {
 			})
 		}
 	}
-}
-
-// firstToStart cuts an ascending list to the shards that may start now. Those that have failed come last, or they could
-// use up all starts.
-func (a *allocator) firstToStart(shards []uint32) []uint32 {
-	limit, pending := a.starts.available(), a.pending
-	if len(shards) <= limit {
-		return shards
-	}
-	slices.SortStableFunc(shards, func(i, j uint32) int { return cmp.Compare(pending[i].backoff, pending[j].backoff) })
-	slices.Sort(shards[:limit])
-	return shards[:limit]
 }
 
 // allocatesInBulk reports whether a worker type has more shards to allocate than one call takes. A rebalance between

@@ -66,15 +66,16 @@ type Call struct {
 	Shards []uint32 // to be allocated
 	Class  string   // the selector of the names that it is about (classes.go)
 
-	cause   Cause
-	load    pluginapi.ShardLoads // of all shards, whatever Input shows of them
-	members []sharding.Member    // of the nodes in Input
-	choice  choice               // of its candidates
-	epochs  []sharding.Epoch     // of Shards, at the time of the call
-	began   sharding.Instant
-	pass    uint64         // the log index of the rebalance that it belongs to, or 0
-	trigger protocol.Cause // of a rebalance
-	resumes bool           // a rebalance that goes on where the one before was cut short
+	cause    Cause
+	load     pluginapi.ShardLoads  // of all shards, whatever Input shows of them
+	declared metadata.Declarations // that load includes
+	members  []sharding.Member     // of the nodes in Input
+	choice   choice                // of its candidates
+	epochs   []sharding.Epoch      // of Shards, at the time of the call
+	began    sharding.Instant
+	pass     uint64         // the log index of the rebalance that it belongs to, or 0
+	trigger  protocol.Cause // of a rebalance
+	resumes  bool           // a rebalance that goes on where the one before was cut short
 }
 
 // Reply is the end of a Call. If the verdict is VerdictOK, the caller has checked Homes or Plan against the input.

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/protocol"
@@ -93,6 +94,7 @@ func (s *Scheduler) TakeTerms(c *Call, terms *constraint.Terms) {
 	v := s.view
 	taken := v.constraints.Update(constraint.Evaluation{
 		Seq: c.Seq, Call: c.ID, Terms: terms, Input: c.Input, Members: c.members, Load: c.load, At: c.began,
+		Declared: c.declared,
 	})
 	if taken && v.awaitsTerms {
 		v.awaitsTerms = false
@@ -112,6 +114,16 @@ func (f leaderFacts) ReadsTerms() bool          { return f.config.ReadsTerms && 
 func (f leaderFacts) MaySwap() bool             { return f.config.ReadsTerms && f.Swapping() }
 func (f leaderFacts) Quarantined(i uint32) bool { return f.Fleet != nil && f.Fleet.Quarantined(i) }
 func (f leaderFacts) Spare() sharding.Member    { return f.hosts.spare }
+
+func (f leaderFacts) SlowStart() bool { return f.Fleet != nil && !f.config.Modelled }
+
+// AwaitsFigure counts from when a shard runs. A new leader does not know that, and goes by the age of its grant.
+func (f leaderFacts) AwaitsFigure(i uint32) bool {
+	const timeout = constraint.FirstFigureTimeout
+	age, _ := f.Age(i)
+	startTimeout := time.Duration(f.WorkerSettings().Timeout) * time.Millisecond
+	return age < startTimeout+timeout && !f.Fleet.HasRunFor(f.Now(), i, timeout)
+}
 
 func (f leaderFacts) Loads() pluginapi.ShardLoads {
 	in, _ := f.Input(nil, func(uint32) bool { return false })

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/sharding"
 )
@@ -18,6 +19,10 @@ func (s *Scheduler) Explain(i uint32) string {
 	keptUntil := s.drainReturner.keptUntil(i, s.view.LongestKeepFor())
 	policy := &s.view.constraints.Policy
 	ruled, rules := s.NoNode(i), policy.Describe(policy.RulesOf(i))
+	var pending string
+	if unallocated && requested && ruled == "" {
+		pending = s.view.pendingFor(i)
+	}
 	switch refused := s.refusals.explain(i); {
 	case !s.view.Wanted(i) && shard.Owner == 0:
 		return "it is paused: drover shard resume starts it"
@@ -47,6 +52,8 @@ func (s *Scheduler) Explain(i uint32) string {
 	case unallocated && s.view.Now() < s.allocator.pending[i].backoff && rules != "":
 		return fmt.Sprintf("it keeps failing, and is tried again in %s on a %s that the policy's %s permits",
 			s.view.timeUntil(s.allocator.pending[i].backoff), s.view.ownerNoun(), rules)
+	case pending != "":
+		return pending
 	case refused != "":
 		return refused
 	case unallocated && s.view.Now() < s.allocator.pending[i].backoff:
@@ -85,6 +92,24 @@ func (s *Scheduler) NoNode(i uint32) string {
 	})
 	return withPrefix(fmt.Sprintf("it cannot leave %s %s, because ", v.ownerNoun(), owner.Member.Node),
 		v.noNodeFor(i, others))
+}
+
+// pendingFor returns the verdict that holds up a shard on every node that may take it, or "".
+func (v *View) pendingFor(i uint32) string {
+	var first constraint.Verdict
+	for _, who := range v.Living() {
+		switch verdict := v.verdict(i, who); {
+		case verdict.Excludes() || !v.NodeOf(who).Eligible():
+		case verdict.Permits():
+			return ""
+		case first.Permits():
+			first = verdict
+		}
+	}
+	if first.Permits() {
+		return ""
+	}
+	return first.String()
 }
 
 // withPrefix returns "" for an empty text.

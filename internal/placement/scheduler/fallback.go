@@ -60,7 +60,8 @@ func (v *View) fallback(c *Call) pluginapi.Homes {
 	return homes
 }
 
-// makeFit changes the owners of a fallback that lack room. Each such shard gets the next candidate that has, or none.
+// makeFit changes the owners of a fallback that lack room. Each such shard gets the next candidate that has, or else
+// one whose verdict is pending, or none.
 func (v *View) makeFit(c *Call, nodes []int) {
 	candidates, reserved := c.Input.Candidates, v.constraints.Reserve()
 	defer reserved.Release()
@@ -69,10 +70,14 @@ func (v *View) makeFit(c *Call, nodes []int) {
 		nodes[k] = pluginapi.NoTarget
 		for j := range candidates {
 			n := candidates[(first+j)%len(candidates)]
-			if v.verdict(i, c.members[n]).Permits() {
+			verdict := v.verdict(i, c.members[n])
+			if verdict.Permits() {
 				nodes[k] = n
 				reserved.Add(i, c.members[n])
 				break
+			}
+			if !verdict.Excludes() && nodes[k] == pluginapi.NoTarget {
+				nodes[k] = n
 			}
 		}
 	}

@@ -19,6 +19,7 @@ type Config struct {
 	CopyRate          int64
 	Off               health.Mutations
 	OffRules          Mutations
+	Modelled          bool // the workers are those of a model, which measure nothing
 	ReadsTerms        bool // see coordinator.Machine.ReadTerms
 }
 

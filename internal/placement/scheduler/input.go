@@ -49,6 +49,7 @@ var filters = [...]struct {
 	{find: (*Scheduler).workersOfOtherSuspects, yieldsToPin: true},
 	{find: (*Scheduler).trappingNodes, yieldsToPin: true},
 	{find: (*Scheduler).lessPreferredNodes, yieldsToPin: true},
+	{find: (*Scheduler).measuringWorkers, yieldsToPin: true}, // last, since a short wait outweighs no preference
 }
 
 // choose applies the filters to some nodes.
@@ -214,10 +215,12 @@ func (s *Scheduler) newCall(op pluginapi.Op, ch *choice) *Call {
 	c.Input, c.members = v.Input(ch.candidates, func(i uint32) bool {
 		return s.failures.backoffs.active(shardKey(ownerMoves, i), c.began)
 	})
-	c.load = c.Input.Load
+	c.load, c.declared = c.Input.Load, metadata.DeclarationsOf(v.Type)
 	s.waits.show(c.Input)
 	if op == pluginapi.OpRebalance && v.Fleet != nil {
 		s.refusals.showRefused(c.Input)
+		// Workers that prepare want no downtime, but a hard limit comes first.
+		c.Input.Stoppable = c.Input.Stoppable || slices.ContainsFunc(v.Slots(), v.constraints.IsOverLimit)
 	}
 	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
 	return c
@@ -290,6 +293,16 @@ func (s *Scheduler) failingStores(ch *choice) unwanted {
 	return func(who sharding.Member) bool {
 		return s.failures.backoffs.active(storeKey(copiesTo, s.view.NodeOf(who).Store), s.view.Now())
 	}
+}
+
+// measuringWorkers would be refused every shard of the call, until their newest ones have been measured.
+func (s *Scheduler) measuringWorkers(ch *choice) unwanted {
+	constraints := s.view.constraints
+	isMeasured := func(i uint32) bool { return !constraints.IsUnmeasured(i) }
+	if ch.shards == nil || slices.ContainsFunc(ch.shards, isMeasured) {
+		return nil
+	}
+	return func(who sharding.Member) bool { return constraints.UnmeasuredStarts(s.view.NodeOf(who).Slot) == 0 }
 }
 
 // avoidsFailures reports whether a call keeps its shards from workers on which they are likely to be lost again. A

@@ -76,6 +76,9 @@ func (c *colocation) follows(i uint32) bool {
 	if l == nil || l.allocator.isUnused(l.view.leadingShard(i)) {
 		return false
 	}
+	if c.view.constraints.IsOverLimit(c.view.Owner(i)) { // only its strategy can end that
+		return false
+	}
 	n := c.view.Node(c.view.leadOf(i).Owner)
 	isAllowed := !excludes(n) && !c.view.constraints.Check(i, n.Slot).Excludes()
 	return isAllowed || c.destination(i) != nil

@@ -169,12 +169,16 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 		mv, in := plan.Moves[k], intent(plan.Moves[k])
 		if exchangeAt(c, plan, k) {
 			k, affordable = k+1, affordable+2
-			r.admitExchange(&b, in, intent(plan.Moves[k]))
+			if other := intent(plan.Moves[k]); v.mayStop(&in) || v.mayStop(&other) {
+				r.admitExchange(&b, in, other)
+			}
 			continue
 		}
 		// State needs a target before it can leave, and so does a shard that is to be prepared.
-		in.open = in.Target.IsZero() && (v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil ||
-			v.Prepares(v.Owner(mv.Shard)) && !v.leavesForbidden(&in))
+		if in.Target.IsZero() {
+			keepsState := v.Shard(mv.Shard).HasState && v.CheckMove(in.move()) != nil
+			in.open = keepsState || !v.mayStop(&in)
+		}
 		refused := r.admit(&b, in)
 		if refused.reason != overBudget {
 			affordable++
@@ -194,6 +198,13 @@ func (r *rebalancer) takePlan(c *Call, reply *Reply) {
 		r.start(d, b.admitted)
 	}
 	r.budget.warnDeferred()
+}
+
+// mayStop reports whether a plan may stop a shard before it has a successor. If its worker prepares shards, only a
+// constraint is reason enough.
+func (v *View) mayStop(in *Intent) bool {
+	owner := v.Owner(in.Shard)
+	return !v.Prepares(owner) || v.leavesForbidden(in) || v.constraints.IsOverLimit(owner)
 }
 
 // onlyCounts reports whether a call has shown all of a worker type to a strategy that looks only at owners and

@@ -49,6 +49,8 @@ type Leader interface {
 	// Age returns for how long a shard has had its owner, or has been kept without one, and the cluster version of
 	// the entry that began it. If this server has not applied that entry, it returns a lower bound and 0.
 	Age(i uint32) (age time.Duration, version uint8)
+	// Size returns the larger of a shard's measured and declared figures for a metric, or protocol.NoFigure.
+	Size(metric string, i uint32) protocol.Figure
 	// ForgetMetrics makes the metrics of a shard unknown.
 	ForgetMetrics(i uint32)
 	// Input describes the cluster to a strategy. members has the process of each of its nodes. Shards with state for

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/droverhq/drover/pluginapi"
 	"github.com/droverhq/drover/sharding"
@@ -32,6 +33,7 @@ type Fleet interface {
 	Preparing() int
 	MoveAt(shard uint32) sharding.Instant
 	ForgetLoad(shard uint32)
+	HasRunFor(now sharding.Instant, shard uint32, d time.Duration) bool
 
 	StartsAvailable(now sharding.Instant) int
 	ChargeStart(now sharding.Instant)
