@@ -28,7 +28,7 @@ func (s *Set) countFailovers() {
 				released[uint32(shard.Shard)] = true
 			}
 		case e.Register != nil, e.SetDrain != nil:
-			leaving[0] = true // the shards that wait for a replica
+			leaving[0] = true // slot 0 is no owner: these shards wait for a replica
 		}
 	}
 	for i, owner := range t.Owners() {

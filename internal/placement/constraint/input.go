@@ -1,6 +1,7 @@
 package constraint
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/droverhq/drover/pluginapi"
@@ -26,7 +27,7 @@ func (x *Input) Check(shard uint32, node int) Verdict {
 	if broken := x.broken(shard, node); broken != 0 {
 		return x.verdict(PolicyRule, x.terms.describe(broken), node)
 	}
-	if label := x.limits().exceeded(query{shard: shard}, node); label != "" {
+	if label := x.limits().exceeded(query{shard: shard}, node); label != "" && !x.isTarget(shard, node) {
 		return x.verdict(HardLimit, label, node)
 	}
 	return Verdict{}
@@ -34,6 +35,14 @@ func (x *Input) Check(shard uint32, node int) Verdict {
 
 func (x *Input) broken(shard uint32, node int) RuleSet {
 	return x.terms.selecting(shard) & x.terms.failedBy(node)
+}
+
+// isTarget reports whether a shard is on its way to a node, and so is counted there already.
+func (x *Input) isTarget(shard uint32, node int) bool {
+	k, isBusy := slices.BinarySearchFunc(x.in.Busy, shard, func(b pluginapi.Busy, shard uint32) int {
+		return cmp.Compare(b.Shard, shard)
+	})
+	return isBusy && x.in.Busy[k].Target == node
 }
 
 func (x *Input) limits() *limits {

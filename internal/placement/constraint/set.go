@@ -50,7 +50,7 @@ func NewSet(t *metadata.Type, leader Leader) *Set {
 	return s
 }
 
-// query asks whether a shard may go to a node. A constraint that counts the node's shards heeds the last three fields.
+// query asks whether a shard may go to a node. The last three fields ask whether other shards could make room.
 type query struct {
 	shard uint32
 	node  *metadata.Node

@@ -73,7 +73,8 @@ func (s *Set) unmeasuredBy(shard uint32) string {
 	return counted.unmeasuredBy(shard)
 }
 
-// UnmeasuredStarts returns how many more shards that start slowly a worker may get now. It needs such a shard.
+// UnmeasuredStarts returns how many more shards that start slowly a worker may get now. Call it only after IsUnmeasured
+// has reported true for some shard.
 func (s *Set) UnmeasuredStarts(slot uint32) int {
 	node, starts := s.Policy.at(s.t.Node(slot)).index, &s.usage.starts
 	if node == pluginapi.NoTarget {

@@ -15,7 +15,7 @@ type Terms struct {
 	Status protocol.RequireStatus
 	// Require is empty for a module that exports no terms, whatever its Status.
 	Require []pluginapi.Term
-	// Limits is empty unless one of them is hard. The others only give those their numbers.
+	// Limits is empty unless one of them is hard. It includes the ordinary ones, because labels number all limits.
 	Limits []pluginapi.Term
 	// Failed says for which nodes the terms cannot be evaluated, and why. Every rule forbids those.
 	Failed map[int]string

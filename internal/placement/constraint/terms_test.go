@@ -52,6 +52,14 @@ func TestCheckDecision(t *testing.T) {
 	}
 }
 
+func TestAMovingShardHasRoomOnItsTarget(t *testing.T) {
+	in := twoNodes()
+	in.Owners[0], in.Busy = 1, []pluginapi.Busy{{Shard: 0, Target: 0}}
+	terms := TermsOf([]pluginapi.Term{hardLimit("#shards", 1, 1)}).Of(in)
+	assert.Equal(t, None, terms.Check(0, 0).Kind)
+	assert.Equal(t, HardLimit, terms.Check(1, 0).Kind)
+}
+
 func TestFreed(t *testing.T) {
 	present := TermsOf([]pluginapi.Term{rule(0b011, 1, 0), hardLimit("heap", 10, 20)})
 	soft, partial := hardLimit("heap", 10, 20), hardLimit("heap", 10, 20)
@@ -84,11 +92,11 @@ func TestRefusalsNameEachReasonOnce(t *testing.T) {
 		`worker a does not match the type's require = "eu" (likewise 1 more)`, refused.String())
 }
 
-func TestEachKindHasACheckAndATextInTheOrderOfItsClass(t *testing.T) {
+func TestEachKindHasACheckAndATextInTheOrderOfItsEffect(t *testing.T) {
 	for kind := None + 1; kind < NumKinds; kind++ {
 		assert.NotNil(t, constraints[kind].check, kind)
 		assert.NotEmpty(t, kinds[kind].remedy, kind)
 		assert.NotContains(t, Verdict{Kind: kind, Rule: "r"}.String(), "%!", kind)
-		assert.GreaterOrEqual(t, kinds[kind].class, max(kinds[kind-1].class, Forbidden), kind)
+		assert.GreaterOrEqual(t, kinds[kind].effect, max(kinds[kind-1].effect, Forbidden), kind)
 	}
 }

@@ -9,7 +9,7 @@ import (
 // Kind identifies a constraint. If several refuse a node, the verdict has the lowest.
 type Kind uint8
 
-// The kinds, in the order of their classes.
+// The kinds, in the order of their effects.
 const (
 	None           Kind = iota // no constraint refuses the node
 	TypeRule                   // the require of the type
@@ -24,16 +24,16 @@ const (
 	NumKinds
 )
 
-// Class says what would change a verdict.
-type Class uint8
+// Effect says what would change a verdict.
+type Effect uint8
 
-// The classes.
+// The effects.
 const (
 	// Permitted says that the shard may go to the node now.
-	Permitted Class = iota
+	Permitted Effect = iota
 	// Forbidden lasts until a rule or a label changes. A shard that is on such a node should leave it.
 	Forbidden
-	// NoRoom may end when other shards leave the node. It is never the verdict on a node that has the shard already.
+	// NoRoom may end when other shards leave the node. Check never says so of a node that has the shard already.
 	NoRoom
 	// Pending ends by itself, once the leader knows more. A source may choose such a node, and its choice then waits.
 	Pending
@@ -42,7 +42,7 @@ const (
 // kinds describes each Kind. In a text, the arguments are the node, such as "worker w1", and Verdict.Rule.
 var kinds = [NumKinds]struct {
 	name   string
-	class  Class
+	effect  Effect
 	text   string
 	remedy string // what an operator can do about it
 }{
@@ -82,17 +82,17 @@ type Verdict struct {
 	noun string // "node" or "worker"
 }
 
-// Class returns the class of the verdict's kind.
-func (v Verdict) Class() Class { return kinds[v.Kind].class }
+// Effect returns the effect of the verdict's kind.
+func (v Verdict) Effect() Effect { return kinds[v.Kind].effect }
 
 // Permits reports whether the shard may go to the node now.
 func (v Verdict) Permits() bool { return v.Kind == None }
 
-// Forbids reports whether waiting would not help.
-func (v Verdict) Forbids() bool { return v.Class() == Forbidden }
+// Forbids reports whether the effect is Forbidden, so that waiting would not help.
+func (v Verdict) Forbids() bool { return v.Effect() == Forbidden }
 
-// Excludes reports whether a source has to choose another node.
-func (v Verdict) Excludes() bool { return v.Class() == Forbidden || v.Class() == NoRoom }
+// Excludes reports whether it is Forbidden or NoRoom, so that a source has to choose another node.
+func (v Verdict) Excludes() bool { return v.Effect() == Forbidden || v.Effect() == NoRoom }
 
 // String returns the reason, as a clause for an operator.
 func (v Verdict) String() string {

@@ -170,7 +170,7 @@ func TestExplainAndARefusedMoveGiveTheSameVerdict(t *testing.T) {
 			assert.Contains(t, s.m.Obstacles(s.typ, subject).Blocked, verdict.String())
 
 			answers := of[Answer](s.do(Requested{ID: 1, Request: s.moveOf(subject, "x")}))
-			if verdict.Class() == constraint.Pending {
+			if verdict.Effect() == constraint.Pending {
 				require.Empty(t, answers, "it is held")
 				s.at = s.at.Add(termsTimeout)
 				answers = of[Answer](s.do(Ticked{Wall: s.m.wall}))

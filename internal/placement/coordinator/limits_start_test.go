@@ -142,7 +142,8 @@ func TestADecisionIsCheckedAgainstTheLatestDeclaration(t *testing.T) {
 	r := newSizedRig(t, 1, nil)
 	put := func(size float64) []Command {
 		r.sizes["n"] = size
-		name := protocol.NamedShard{Name: "n", Load: protocol.DeclaredLoad{{Metric: "cost", Value: protocol.FigureOf(size)}}}
+		load := protocol.DeclaredLoad{{Metric: "cost", Value: protocol.FigureOf(size)}}
+		name := protocol.NamedShard{Name: "n", Load: load}
 		edit := EditNames{Body: protocol.EditNames{Type: "t", Put: []protocol.NamedShard{name}}}
 		return r.commit(r.step(Requested{ID: 1, Request: edit}))
 	}

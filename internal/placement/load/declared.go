@@ -34,7 +34,9 @@ func (lt *Table) columnsWithDeclared(t *metadata.Type, isLimited Limited) (colum
 	return columns
 }
 
-func withDeclared(t *metadata.Type, shard uint32, metric string, measured protocol.Figure, limited bool) protocol.Figure {
+func withDeclared(
+	t *metadata.Type, shard uint32, metric string, measured protocol.Figure, limited bool,
+) protocol.Figure {
 	declared, declares := metadata.DeclaredLoad(t, shard, metric)
 	switch {
 	case declares && measured == protocol.NoFigure:

@@ -47,7 +47,7 @@ func (v *View) fallback(c *Call) pluginapi.Homes {
 			return v.verdict(shards[0], c.members[n]).Forbids()
 		})
 		in.Candidates = unlessAll(in.Candidates, func(n int) bool {
-			return v.verdict(shards[0], c.members[n]).Class() == constraint.Pending
+			return v.verdict(shards[0], c.members[n]).Effect() == constraint.Pending
 		})
 		chosen := Fallback(&in, shards)
 		for j, k := range positions {

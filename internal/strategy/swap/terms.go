@@ -412,8 +412,8 @@ func (c *ruleCheck) forceHint(next protocol.StrategySpec) string {
 // uncompared handles an active strategy that does not state its terms. One that fails to may well have rules. One that
 // is missing or not trusted is not run, and replacing it is the documented repair.
 func (c *ruleCheck) uncompared(active, next protocol.StrategySpec, cause error) error {
-	text := fmt.Sprintf("cannot tell whether shards of %s would leave a Require or a hard limit of %s: %s", c.typ, active.Source,
-		bounded(problem.Detail(cause)))
+	text := fmt.Sprintf("cannot tell whether shards of %s would leave a Require or a hard limit of %s: %s",
+		c.typ, active.Source, bounded(problem.Detail(cause)))
 	if _, failed := errors.AsType[*host.CallError](cause); failed || isTimeout(cause) {
 		return &problem.Error{Kind: problem.RefusedStrategy, Detail: text, Hint: c.forceHint(next)}
 	}
