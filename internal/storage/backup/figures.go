@@ -43,11 +43,12 @@ func figuresOf(state *metadata.State) (all []Figures) {
 		if t.Named() {
 			continue
 		}
+		separator := state.Layout(t.Name()).KeySeparator()
 		for _, metric := range metadata.StoredMetrics(t) {
 			packed := protocol.PackFigures(metadata.StoredFigures(t, metric))
 			if size+len(packed) <= maxFigureBytes {
 				size += len(packed)
-				all = append(all, Figures{t.Name(), t.NumShards(), state.Layout(t.Name()).KeySeparator(), metric, packed})
+				all = append(all, Figures{t.Name(), t.NumShards(), separator, metric, packed})
 			}
 		}
 	}
@@ -65,7 +66,7 @@ func measuredLoad(t *metadata.Type, shard uint32) (load protocol.DeclaredLoad) {
 	return load
 }
 
-// fillFigures puts the figures of the restored types. Without a choice of types, those include the types without state.
+// fillFigures puts the figures of the restored types. Unless types are chosen, that includes those without state.
 func (r *restore) fillFigures(ctx context.Context) error {
 	scope := Scope{Only: r.only, Except: r.file.Omitted}
 	for _, figures := range r.file.Figures {
