@@ -152,6 +152,8 @@ func (j *Judge) closeMoves() {
 
 // Called follows a call of the strategy.
 func (j *Judge) Called(ask *coordinator.AskStrategy, reply *coordinator.StrategyAnswered) {
+	ask = new(*ask)
+	ask.Input = j.Strategy.Visible(ask.Input)
 	j.input = ask.Input
 	if reply.Failure != nil { // the host's fallback decides from here on
 		j.fail(ask.Op.String(), reply.Failure.Detail)
