@@ -40,3 +40,21 @@ func (p *Policy) LimitedMetrics() (metrics []string, known bool) {
 	}
 	return metrics, p.terms.Status != protocol.RequireUnknown
 }
+
+// LargestLimit reports whether a hard limit may count a metric, and the most that such a limit allows any node. That is
+// protocol.MaxFigure if there is none, or if it is not known.
+func (p *Policy) LargestLimit(metric string) (limited bool, most protocol.Figure) {
+	if !p.isRead() {
+		return p.t.PolicyRequire().MayBind(), protocol.MaxFigure
+	}
+	for _, term := range p.terms.Limits {
+		if term.Hard && term.Of == metric && len(term.Nodes) > 0 && term.Shards == nil {
+			return true, protocol.FigureOf(float64(max(slices.Max(term.Nodes), 1)))
+		}
+		limited = limited || term.Hard && term.Of == metric
+	}
+	return limited, protocol.MaxFigure
+}
+
+// IsUnread reports whether the strategy may have terms that this leader has not seen yet.
+func (p *Policy) IsUnread() bool { return !p.isRead() && !p.PermitsAll() }

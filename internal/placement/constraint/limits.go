@@ -13,16 +13,20 @@ import (
 type limits struct {
 	in   *pluginapi.Snapshot
 	list []limit
-	// metrics has the hard limits on the metrics of the application, with or without figures.
+	// metrics has the hard limits on the metrics of the application.
 	metrics []limit
-	// unmeasured says that a hard limit is not checked, because none of its shards has a figure.
+	// unmeasured says that a hard limit has no figure for its mean, which is then 0.
 	unmeasured bool
 }
+
+// cutOff is what a figure counts as that was too large for its unit, which may have been chosen for smaller nodes.
+const cutOff = 1 << 44
 
 type limit struct {
 	label      string
 	term       *pluginapi.Term
 	values     []uint32 // by shard; nil if each counts as the mean
+	isScaled   bool     // those are not whole numbers
 	mean       uint64
 	used, most []uint64 // by node
 	guessed    []bool   // by node: it owns a shard that counts as the mean
@@ -42,9 +46,7 @@ func countLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) *limits {
 		}
 		l, measured := readLimit(t, in)
 		l.label = t.Kind.Label(t.Name, index)
-		if measured {
-			ls.list = append(ls.list, l)
-		}
+		ls.list = append(ls.list, l)
 		if !strings.HasPrefix(t.Of, "#") {
 			ls.metrics = append(ls.metrics, l)
 		}
@@ -78,6 +80,7 @@ func readLimit(t *pluginapi.Term, in *pluginapi.Snapshot) (l limit, measured boo
 		}
 	default:
 		l.values, scale = in.Load.Scaled(t.Of)
+		l.isScaled = scale != pluginapi.WholeScale
 	}
 	for n, most := range l.most {
 		if scale == pluginapi.WholeScale {
@@ -106,12 +109,34 @@ func readLimit(t *pluginapi.Term, in *pluginapi.Snapshot) (l limit, measured boo
 	return l, known > 0
 }
 
+// beyondLimits returns the shards without an owner whose figure for a metric exceeds a hard limit on every node.
+func beyondLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) (shards []uint32) {
+	for k := range terms {
+		t := &terms[k]
+		if !t.Hard || len(t.Nodes) == 0 {
+			continue
+		}
+		values, scale := in.Load.Scaled(t.Of)
+		most := scale.Of(slices.Max(t.Nodes))
+		for i, v := range values {
+			isBeyond := v != pluginapi.UnknownLoad && uint64(v) > most
+			if isBeyond && in.Owners[i] == pluginapi.NoOwner && t.Selects(uint32(i)) {
+				shards = append(shards, uint32(i))
+			}
+		}
+	}
+	slices.Sort(shards)
+	return slices.Compact(shards)
+}
+
 func (l *limit) of(shard uint32) uint64 {
 	switch {
 	case !l.term.Selects(shard):
 		return 0
-	case l.values == nil || l.values[shard] == pluginapi.UnknownLoad:
+	case len(l.values) == 0 || l.values[shard] == pluginapi.UnknownLoad:
 		return l.mean
+	case l.isScaled && l.values[shard] == pluginapi.UnknownLoad-1:
+		return cutOff
 	}
 	return uint64(l.values[shard])
 }

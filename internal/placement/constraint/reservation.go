@@ -133,6 +133,15 @@ func (s *Set) IsOverLimit(slot uint32) bool {
 	return node.evaluated && s.limits().isExceeded(node.index)
 }
 
+// BeyondLimits returns the shards of a worker type that have no owner, and a figure above the hard limit of every
+// worker, in ascending order. They do not count in the mean, or no shard without a figure would seem to fit.
+func (s *Set) BeyondLimits() []uint32 {
+	if !s.HasLimits() {
+		return nil
+	}
+	return s.limits().in.Waiting
+}
+
 // limits returns the present count. It needs HasLimits.
 func (s *Set) limits() *limits {
 	u := &s.usage
@@ -168,6 +177,9 @@ func (s *Set) loggedPlacement() *pluginapi.Snapshot {
 		if target := t.Target(uint32(i)); target != 0 {
 			in.Busy = append(in.Busy, pluginapi.Busy{Shard: uint32(i), Target: nodes[target]})
 		}
+	}
+	if t.HasWorkers() {
+		in.Waiting = beyondLimits(s.Policy.terms.Limits, in)
 	}
 	return in
 }

@@ -42,7 +42,7 @@ const (
 // kinds describes each Kind. In a text, the arguments are the node, such as "worker w1", and Verdict.Rule.
 var kinds = [NumKinds]struct {
 	name   string
-	effect  Effect
+	effect Effect
 	text   string
 	remedy string // what an operator can do about it
 }{

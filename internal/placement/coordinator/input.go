@@ -78,9 +78,7 @@ func (v *view) Input(candidates []sharding.Member, held func(uint32) bool) (
 		}
 		return nil
 	}
-	limited, known := v.r.policy().LimitedMetrics()
-	isLimited := func(metric string) bool { return !known || slices.Contains(limited, metric) }
-	m.charge(m.loads.Fill(in, t, members, index, copying, isLimited), costOfInput)
+	m.charge(m.loads.Fill(in, t, members, index, copying, v.r.policy().LargestLimit), costOfInput)
 	return in, members
 }
 

@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/pluginapi/policy"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -94,6 +96,109 @@ func TestAMetricThatNobodyReportsDelaysStartsForHalfAMinute(t *testing.T) {
 	r.failOver()
 	r.workers[0].leave()
 	assert.Less(t, r.until(func() bool { return r.workers[1].shards() == 500 }), 35*time.Second)
+}
+
+func TestTheLoadingOfAWorkerThatPreparesIsWaitedFor(t *testing.T) {
+	r := newSizedRig(t, 0, nil)
+	for range 2 {
+		w := r.add("")
+		w.load, w.call.Prepares, w.hangs = r.sizeOf, true, true
+	}
+	r.list("n", 30, 10, 0)
+	r.runWithin(4 * time.Minute)
+}
+
+// halfOnGPUs is roomForFive, and keeps the first twenty shards in the zone gpu.
+type halfOnGPUs struct{}
+
+func (halfOnGPUs) Policy(c *policy.Config) policy.Policy {
+	p := roomForFive{}.Policy(c)
+	p.Require = []policy.Rule{{
+		Shards: func(shard uint32) bool { return shard < 20 },
+		Nodes:  func(n *pluginapi.Node) bool { return n.Zone == "gpu" },
+	}}
+	return p
+}
+
+func TestShardsThatNoWorkerMayTakeHoldUpNoSlowStart(t *testing.T) {
+	r := newWorkerRig(t, 40, func(s *protocol.WorkerSettings) { s.Metrics = []string{"cost"} })
+	r.readTerms()
+	require.Empty(t, r.ask(SwapStrategy{Type: "t", Spec: specOf("gpu")}).Err)
+	for range 2 {
+		r.add("").load = func(uint32) float64 { return 1 }
+	}
+	assert.Less(t, r.until(func() bool { return r.running() == 20 }), 30*time.Second)
+}
+
+func TestWaitingShardsWithoutFiguresCostOneCallAnInterval(t *testing.T) {
+	r := newSizedRig(t, 2, nil)
+	r.list("n", 500, 10, 0)
+	r.run(2 * time.Minute)
+	r.asked = nil
+	r.run(time.Minute)
+	assert.LessOrEqual(t, len(r.asked), 62)
+}
+
+func TestAHugeLoadStopsNoOtherShard(t *testing.T) {
+	r := newSizedRig(t, 2, nil)
+	r.list("n", 40, 2.5, 2.5)
+	r.run(time.Minute)
+	starts := r.starts()
+	r.list("huge", 1, 1e12, 1e12)
+	r.run(time.Minute)
+	r.failOver()
+	r.runWithin(time.Minute)
+	r.list("late", 1, 2.5, 2.5)
+	r.runWithin(time.Minute)
+	assert.Equal(t, 41, r.running())
+	assert.Equal(t, starts+1, r.starts())
+}
+
+func TestAHugeLoadDoesNotCountInTheMean(t *testing.T) {
+	r := newSizedRig(t, 2, nil)
+	r.list("huge", 1, 1000, 1000)
+	r.list("n", 10, 10, 0)
+	r.runWithin(time.Minute)
+	assert.Equal(t, 10, r.running())
+	assert.Contains(t, r.blocked("huge0"), "would not even fit alone")
+	assert.Empty(t, r.m.Findings("t"))
+}
+
+// prefersFirst is roomForFive, and fills worker w0001 first.
+type prefersFirst struct{}
+
+func (prefersFirst) Policy(c *policy.Config) policy.Policy {
+	p := roomForFive{}.Policy(c)
+	p.Prefer = []policy.Rule{{Nodes: func(n *pluginapi.Node) bool { return n.Name == "w0001" }}}
+	return p
+}
+
+// withoutFractions sees whole numbers, as a module of v0.10.0 does.
+type withoutFractions struct{ policy.Strategy[prefersFirst] }
+
+func wholeNumbers(in *pluginapi.Snapshot) *pluginapi.Snapshot {
+	out := *in
+	out.Load.Metrics = nil
+	for _, m := range in.Load.Metrics {
+		out.Load.Metrics = append(out.Load.Metrics, pluginapi.ShardMetric{Name: m.Name, Values: m.Values})
+	}
+	return &out
+}
+
+func (s withoutFractions) Allocate(in *pluginapi.Snapshot, shards []uint32) (pluginapi.Homes, error) {
+	return s.Strategy.Allocate(wholeNumbers(in), shards)
+}
+
+func (s withoutFractions) Rebalance(in *pluginapi.Snapshot) (pluginapi.Plan, error) {
+	return s.Strategy.Rebalance(wholeNumbers(in))
+}
+
+func TestAModuleThatSeesNoFractionsLeavesNoShardBesideAnEmptyWorker(t *testing.T) {
+	r := newSizedRig(t, 2, nil)
+	require.Empty(t, r.ask(SwapStrategy{Type: "t", Spec: specOf("whole numbers")}).Err)
+	r.list("n", 48, 1.4, 0)
+	r.runWithin(time.Minute)
+	assert.Equal(t, 48, r.running())
 }
 
 func TestASlowStartIsWaitedFor(t *testing.T) {

@@ -76,6 +76,8 @@ var namedPolicies = map[[32]byte]pluginapi.Strategy{
 	specOf("cost").Digest:           policy.Strategy[evenCost]{},
 	specOf("one free place").Digest: policy.Strategy[oneFreePlace]{},
 	specOf("places").Digest:         policy.Strategy[onlyPlaces]{},
+	specOf("gpu").Digest:            policy.Strategy[halfOnGPUs]{},
+	specOf("whole numbers").Digest:  withoutFractions{},
 	specOf("short plans").Digest:    shortPlans{},
 }
 

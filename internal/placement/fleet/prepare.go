@@ -39,6 +39,14 @@ func (f *Fleet) prepareTimeout() time.Duration {
 	return cmp.Or(time.Duration(f.t.WorkerSettings().PrepareTimeout)*time.Millisecond, protocol.DefaultPrepareTimeout)
 }
 
+// StartTimeout returns how long a worker may take to start a shard.
+func (f *Fleet) StartTimeout(slot uint32) time.Duration {
+	if f.t.Prepares(slot) {
+		return f.prepareTimeout()
+	}
+	return f.timeout()
+}
+
 // followPreparation follows a change of a shard.
 func (f *Fleet) followPreparation(now sharding.Instant, i uint32) {
 	switch p := f.shards.preparations[i]; {

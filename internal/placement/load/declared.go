@@ -10,8 +10,9 @@ import (
 // A name's declared load stands in for its figure until that has been measured. A hard limit counts the larger of the
 // two, and a policy applies its limits to the figures that it is shown. So it is shown that one.
 
-// Limited reports whether a hard limit may count a metric.
-type Limited func(metric string) bool
+// Limited reports whether a hard limit may count a metric, and the most that such a limit allows any node. That is
+// protocol.MaxFigure if there is none, or if it is not known.
+type Limited func(metric string) (limited bool, most protocol.Figure)
 
 // columnsWithDeclared returns a copy of each metric of a type, with the declared loads of its names.
 func (lt *Table) columnsWithDeclared(t *metadata.Type, isLimited Limited) (columns []column) {
@@ -26,7 +27,7 @@ func (lt *Table) columnsWithDeclared(t *metadata.Type, isLimited Limited) (colum
 		if k < 0 {
 			k, columns = len(columns), append(columns, column{name: metric, values: unmeasured(int(t.NumShards()))})
 		}
-		limited := isLimited(metric)
+		limited, _ := isLimited(metric)
 		for i, measured := range columns[k].values {
 			columns[k].values[i] = withDeclared(t, uint32(i), metric, measured, limited)
 		}

@@ -197,7 +197,8 @@ func (lt *Table) fillMetrics(in *pluginapi.Snapshot, t *metadata.Type, followers
 		}
 	}
 	for _, s := range sums {
-		in.Load.Metrics = append(in.Load.Metrics, s.metric())
+		_, most := isLimited(s.name)
+		in.Load.Metrics = append(in.Load.Metrics, s.metric(most))
 	}
 	for _, m := range in.Load.Metrics {
 		if !slices.ContainsFunc(m.Values, func(v uint32) bool { return v != pluginapi.UnknownLoad }) {

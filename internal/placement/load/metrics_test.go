@@ -29,7 +29,7 @@ func (c *cluster) input() *pluginapi.Snapshot {
 	for _, slot := range c.typ.Owners() {
 		in.Owners = append(in.Owners, index[slot])
 	}
-	c.Fill(in, c.typ, []sharding.Member{a, b}, index, nil)
+	c.Fill(in, c.typ, []sharding.Member{a, b}, index, nil, unlimited)
 	return in
 }
 
@@ -94,3 +94,5 @@ func TestWaitingShardKeepsItsMetrics(t *testing.T) {
 	c.reportMetrics(a)
 	assert.Equal(t, []uint32{none, 9}, c.input().Load.Metric("players"))
 }
+
+func unlimited(string) (bool, protocol.Figure) { return false, protocol.MaxFigure }

@@ -7,10 +7,12 @@ import (
 
 // A strategy's input has 32 bits for a shard's figure. So a metric appears as whole numbers, which every strategy
 // understands, and if those are not exact, also in the finest decimal unit in which its largest figure fits.
+// A figure far above every hard limit is cut off instead. It fits nowhere anyway, and a coarse unit would make all
+// other shards seem too large.
 
 // ShardMetric returns the figures of all shards as a strategy's input has them.
 func ShardMetric(name string, figures []protocol.Figure) pluginapi.ShardMetric {
-	return newMetricSum(name, figures).metric()
+	return newMetricSum(name, figures).metric(protocol.MaxFigure)
 }
 
 // FiguresOf is the reverse of ShardMetric.
@@ -60,7 +62,7 @@ func (s metricSum) add(shard uint32, f protocol.Figure) {
 }
 
 // metric rounds the scaled figures up, so that what fits a limit by those also fits it by the exact ones.
-func (s metricSum) metric() pluginapi.ShardMetric {
+func (s metricSum) metric(limit protocol.Figure) pluginapi.ShardMetric {
 	m := pluginapi.ShardMetric{Name: s.name, Values: s.whole}
 	largest, isExact := protocol.Figure(0), true
 	for i, f := range s.figures {
@@ -73,13 +75,14 @@ func (s metricSum) metric() pluginapi.ShardMetric {
 		return m
 	}
 	unit := protocol.Figure(1)
+	largest = min(largest, limit.Plus(limit))
 	for (largest+unit-1)/unit > maxFigure {
 		unit *= 10
 	}
 	m.Scaled, m.Scale = unknown(len(s.figures)), pluginapi.Scale(unit)
 	for i, f := range s.figures {
 		if f != protocol.NoFigure {
-			m.Scaled[i] = uint32((f + unit - 1) / unit)
+			m.Scaled[i] = uint32(min((f+unit-1)/unit, maxFigure))
 		}
 	}
 	return m

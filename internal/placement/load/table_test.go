@@ -72,7 +72,7 @@ func TestLoadOutlastsItsOwner(t *testing.T) {
 	rateOfB := func() pluginapi.Figure {
 		c.report(b, 0)
 		in := &pluginapi.Snapshot{Nodes: make([]pluginapi.Node, 1)}
-		c.Fill(in, c.typ, []sharding.Member{b}, []uint32{pluginapi.NoOwner, pluginapi.NoOwner, 0}, nil)
+		c.Fill(in, c.typ, []sharding.Member{b}, []uint32{pluginapi.NoOwner, pluginapi.NoOwner, 0}, nil, unlimited)
 		return in.Nodes[0].Load.RateSlow
 	}
 	assert.Equal(t, pluginapi.Known(80), rateOfB(), "it has not measured the shard yet")

@@ -3,6 +3,7 @@ package scheduler
 import (
 	"slices"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/internal/protocol/decision"
@@ -32,6 +33,7 @@ const (
 type refusal struct {
 	reason  string
 	retryAt sharding.Instant // 0 if some event will end the wait
+	kind    constraint.Kind  // is set if a constraint has refused an owner that the strategy has allocated
 }
 
 func (r refusal) refused() bool { return r.reason != "" }
@@ -147,13 +149,13 @@ func (s *Scheduler) check(intent Intent) refusal {
 		return refusal{reason: moving}
 	}
 	if why := v.breaksConstraint(in); why != "" {
-		return refusal{why, v.nextInterval()}
+		return refusal{reason: why, retryAt: v.nextInterval()}
 	}
 	switch {
 	case in.open && v.ClassOf(i) != 0 && s.hosts.width(v.ClassOf(i)) == 0 && !v.ownerOf(i).Ends:
-		return refusal{v.noNodeFor(i, s.hosts.candidates), v.nextInterval()}
+		return refusal{reason: v.noNodeFor(i, s.hosts.candidates), retryAt: v.nextInterval()}
 	case g&(backoff|targetBackoff) != 0 && v.Fleet != nil && v.Now() < v.Fleet.MoveAt(i):
-		return refusal{"its last preparation has failed", v.Fleet.MoveAt(i)}
+		return refusal{reason: "its last preparation has failed", retryAt: v.Fleet.MoveAt(i)}
 	case g&pause != 0 && v.Cluster().Paused():
 		return refusal{reason: "rebalancing is paused"}
 	case g&nonCandidate != 0 && !s.hosts.isCandidate(in.Target):
@@ -161,12 +163,12 @@ func (s *Scheduler) check(intent Intent) refusal {
 	case g&unhealthy != 0 && target.Severity.Sheds() && !s.hosts.isCandidate(in.Target):
 		return refusal{reason: "that node is unhealthy"}
 	case g&split != 0 && v.InSplit(i):
-		return refusal{"the shard is being split", v.nextInterval()}
+		return refusal{reason: "the shard is being split", retryAt: v.nextInterval()}
 	case g&splitDelay != 0 && v.SplitDelay(i) != 0:
-		return refusal{"the shard has just been split", v.SplitDelay(i)}
+		return refusal{reason: "the shard has just been split", retryAt: v.SplitDelay(i)}
 	case g&backoff != 0 && (s.failures.backsOff(in.Role, i) || s.failures.repeatsFailure(in)),
 		g&targetBackoff != 0 && (s.failures.backsOffFromAll(in) || s.failures.repeatsFailure(in)):
-		return refusal{"an earlier move or copy of the shard has failed", v.nextInterval()}
+		return refusal{reason: "an earlier move or copy of the shard has failed", retryAt: v.nextInterval()}
 	case g&awaitedNode != 0 && s.returner.awaitsReturn() && !s.returner.bridgesReturn(in):
 		return refusal{reason: "a restarting node is expected back"}
 	case g&awaitedNode != 0 && s.drainReturner.awaitsDrainedNode():

@@ -49,6 +49,7 @@ type assigner interface {
 
 type pendingAllocation struct {
 	forgetAt  sharding.Instant // see retryOversized
+	offeredAt sharding.Instant // see withinSlowStart
 	cause     protocol.Cause
 	notBefore sharding.Instant
 	backoff   sharding.Instant // the least notBefore
@@ -119,7 +120,8 @@ func (a *allocator) run() {
 		shards = p.preallocate(a, shards)
 	}
 	if possible {
-		shards = a.largestFirst(a.withinSlowStart(a.nextClass(shards)))
+		shards = a.nextClass(a.withoutOversized(shards))
+		shards = a.largestFirst(a.withinSlowStart(shards))
 		shards = v.nextPart(a.withinStartRate(shards), len(a.hosts.candidates))
 	}
 	switch {

@@ -176,7 +176,7 @@ func (s *Scheduler) allocated(c *Call, r *Reply) {
 					exchanged++
 				}
 				p.declined, p.eager = true, s.awaitsPartner(c, i) || s.view.constraints.HasLimits()
-				s.view.retryOversized(i, &p)
+				s.view.retryOversized(i, &p, s.view.constraints.IsOversized(i, s.view.Living()))
 				s.allocator.pending[i] = p
 			}
 		}
@@ -246,7 +246,7 @@ func (s *Scheduler) dropExcluded(c *Call, owners []sharding.Member) {
 		}
 		in := v.intent(c.cause, i, owners[k], "")
 		if verdict := v.verdictOn(&in); verdict.Excludes() {
-			s.refusals.record(&in, refusal{reason: verdict.String()})
+			s.refusals.record(&in, refusal{reason: verdict.String(), kind: verdict.Kind})
 			owners[k] = sharding.Member{}
 		}
 		reserved.Add(i, owners[k])

@@ -3,7 +3,6 @@ package scheduler
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/internal/protocol"
@@ -121,8 +120,7 @@ func (f leaderFacts) SlowStart() bool { return f.Fleet != nil && !f.config.Model
 func (f leaderFacts) AwaitsFigure(i uint32) bool {
 	const timeout = constraint.FirstFigureTimeout
 	age, _ := f.Age(i)
-	startTimeout := time.Duration(f.WorkerSettings().Timeout) * time.Millisecond
-	return age < startTimeout+timeout && !f.Fleet.HasRunFor(f.Now(), i, timeout)
+	return age < f.Fleet.StartTimeout(f.Owner(i))+timeout && !f.Fleet.HasRunFor(f.Now(), i, timeout)
 }
 
 func (f leaderFacts) Loads() pluginapi.ShardLoads {

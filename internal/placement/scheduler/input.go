@@ -43,6 +43,7 @@ var filters = [...]struct {
 	{find: (*Scheduler).abortedTargets},
 	{find: (*Scheduler).triedTargets},
 	{find: (*Scheduler).failingStores},
+	{find: (*Scheduler).misjudgedNodes, yieldsToPin: true},
 	{find: (*Scheduler).newWorkers, yieldsToPin: true},
 	{find: (*Scheduler).workersOfLastFailure, yieldsToPin: true},
 	{find: (*Scheduler).workersOfRecentFailures, yieldsToPin: true},
@@ -219,19 +220,34 @@ func (s *Scheduler) newCall(op pluginapi.Op, ch *choice) *Call {
 	s.waits.show(c.Input)
 	if op == pluginapi.OpRebalance && v.Fleet != nil {
 		s.refusals.showRefused(c.Input)
-		// Workers that prepare want no downtime, but a hard limit comes first.
-		c.Input.Stoppable = c.Input.Stoppable || slices.ContainsFunc(v.Slots(), v.constraints.IsOverLimit)
+		c.Input.Stoppable = v.mayStopShards(c.Input)
 	}
 	c.Input.MaxMoves = uint64(s.MaxMoves(spec))
 	return c
 }
 
-// showClass limits the input of a call to a class.
+// mayStopShards reports whether a rebalance of workers may leave shards without an owner.
+func (v *View) mayStopShards(in *pluginapi.Snapshot) bool {
+	if v.constraints.Policy.IsUnread() && in.Load.HasFractions() { // their unit may be too coarse for its limits
+		return false
+	}
+	// Workers that prepare want no downtime, but a hard limit comes first.
+	return in.Stoppable || slices.ContainsFunc(v.Slots(), v.constraints.IsOverLimit)
+}
+
+// showClass limits the input of a call to a class, without the shards that fit no worker (oversized.go).
 func (v *View) showClass(c *Call, class int) {
+	var hidden metadata.ShardSet
+	for _, i := range v.constraints.BeyondLimits() {
+		hidden.Add(i)
+	}
 	if v.Named() {
 		c.Class = v.Classes()[class].Require
-		c.Input = decision.ClassView(c.Input, func(i uint32) bool { return v.Wanted(i) && v.ClassOf(i) == class })
+	} else if hidden == nil {
+		return
 	}
+	isShown := func(i uint32) bool { return v.Wanted(i) && v.ClassOf(i) == class && !hidden.Has(i) }
+	c.Input = decision.ClassView(c.Input, isShown)
 }
 
 // narrowed reports whether the strategy does not see all nodes that could have standbys. Then it cannot place those.
@@ -293,6 +309,16 @@ func (s *Scheduler) failingStores(ch *choice) unwanted {
 	return func(who sharding.Member) bool {
 		return s.failures.backoffs.active(storeKey(copiesTo, s.view.NodeOf(who).Store), s.view.Now())
 	}
+}
+
+// misjudgedNodes have no room for a shard that the strategy has lately sent to a full node. It may count differently,
+// as a module does that sees no fractions, and would then choose the same node for ever.
+func (s *Scheduler) misjudgedNodes(ch *choice) unwanted {
+	k := slices.IndexFunc(ch.shards, s.refusals.wasOverLimit)
+	if k < 0 {
+		return nil
+	}
+	return func(who sharding.Member) bool { return s.view.verdict(ch.shards[k], who).Kind == constraint.HardLimit }
 }
 
 // measuringWorkers would be refused every shard of the call, until their newest ones have been measured.

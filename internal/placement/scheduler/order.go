@@ -67,48 +67,66 @@ func (v *View) relativeSizes(shards []uint32) []float64 {
 	return shares
 }
 
-// failedLast moves the shards that have failed to the end, or they could use up all starts.
-func (a *allocator) failedLast(shards []uint32) {
-	slices.SortStableFunc(shards, func(i, j uint32) int {
-		return cmp.Compare(a.pending[i].backoff, a.pending[j].backoff)
-	})
-}
-
-// withinStartRate cuts a list to the shards that worker.start_rate lets start now.
+// withinStartRate cuts a list to the shards that worker.start_rate lets start now. Those that have failed come last, or
+// they could use up all starts.
 func (a *allocator) withinStartRate(shards []uint32) []uint32 {
 	limit := a.starts.available()
 	if len(shards) <= limit {
 		return shards
 	}
-	a.failedLast(shards)
+	slices.SortStableFunc(shards, func(i, j uint32) int {
+		return cmp.Compare(a.pending[i].backoff, a.pending[j].backoff)
+	})
 	return shards[:limit]
 }
 
 // withinSlowStart postpones the shards without figures that no worker would be allowed to start now. That spares the
-// calls about them. All shards have one class.
+// calls about them. They take turns, so that one which the strategy declines holds up no other. All have one class.
 func (a *allocator) withinSlowStart(shards []uint32) []uint32 {
 	v := a.view
 	if !v.constraints.HasLimits() || !slices.ContainsFunc(shards, v.constraints.IsUnmeasured) {
 		return shards
 	}
-	starts := 0
-	for _, who := range a.hosts.findHosts(v.constraints.InClass(v.ClassOf(shards[0]), v.Living())) {
+	slices.SortStableFunc(shards, func(i, j uint32) int {
+		x, y := a.pending[i], a.pending[j]
+		return cmp.Or(cmp.Compare(x.offeredAt, y.offeredAt), cmp.Compare(x.backoff, y.backoff))
+	})
+	starts := map[constraint.RuleSet]int{}
+	var offered, waiting []uint32
+	for _, i := range shards {
+		if !v.constraints.IsUnmeasured(i) {
+			offered = append(offered, i)
+			continue
+		}
+		rules := v.constraints.Policy.RulesOf(i)
+		if _, known := starts[rules]; !known {
+			starts[rules] = a.slowStartsFor(i)
+		}
+		if starts[rules] == 0 {
+			waiting = append(waiting, i)
+			continue
+		}
+		p := a.pending[i]
+		p.offeredAt = v.Now()
+		a.pending[i], offered = p, append(offered, i)
+		starts[rules]--
+	}
+	a.postpone(waiting, v.Now().Add(max(slowStartRetry, 50*ScanInterval(len(waiting)))))
+	return offered
+}
+
+// slowStartsFor returns how many shards without figures, and with the rules of this one, may start now. If no worker
+// may take them, all are offered, so that they wait like any shard that the strategy declines.
+func (a *allocator) slowStartsFor(i uint32) (starts int) {
+	v := a.view
+	workers, _ := v.constraints.Select(i, a.hosts.findHosts(v.Living()))
+	if len(workers) == 0 {
+		return sharding.MaxShards
+	}
+	for _, who := range workers {
 		starts += v.constraints.UnmeasuredStarts(v.NodeOf(who).Slot)
 	}
-	a.failedLast(shards)
-	var waiting []uint32
-	shards = slices.DeleteFunc(shards, func(i uint32) bool {
-		if !v.constraints.IsUnmeasured(i) {
-			return false
-		}
-		starts--
-		if starts < 0 {
-			waiting = append(waiting, i)
-		}
-		return starts < 0
-	})
-	a.postpone(waiting, v.Now().Add(max(slowStartRetry, 50*ScanInterval(len(waiting)))))
-	return shards
+	return starts
 }
 
 // retryAfter returns when to try again to allocate a shard that a verdict has refused.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/droverhq/drover/internal/placement/constraint"
 	"github.com/droverhq/drover/sharding"
 )
 
@@ -19,6 +20,7 @@ type lastRefusal struct {
 	epoch  sharding.Epoch
 	reason string
 	at     sharding.Instant
+	kind   constraint.Kind
 }
 
 // refusalLog keeps refusals for the operator.
@@ -33,10 +35,16 @@ func (l *refusalLog) record(in *Intent, r refusal) {
 	case r.reason == moving: // that is plain to see
 	case r.refused():
 		epoch := l.view.Shard(in.Shard).Epoch
-		l.last[in.Shard] = lastRefusal{in.Cause, in.Role, in.Target.Node, epoch, r.reason, l.view.Now()}
+		l.last[in.Shard] = lastRefusal{in.Cause, in.Role, in.Target.Node, epoch, r.reason, l.view.Now(), r.kind}
 	case !in.open: // an open one has yet to get a target
 		delete(l.last, in.Shard)
 	}
+}
+
+// wasOverLimit reports whether the last owner that the strategy has allocated for a shard had no room for it.
+func (l *refusalLog) wasOverLimit(i uint32) bool {
+	r, is := l.last[i]
+	return is && r.kind == constraint.HardLimit && r.epoch == l.view.Epoch(i)
 }
 
 // ofWorkers adapts the fixed reasons for a refusal to a worker type.

@@ -33,6 +33,7 @@ type Fleet interface {
 	Preparing() int
 	MoveAt(shard uint32) sharding.Instant
 	ForgetLoad(shard uint32)
+	StartTimeout(slot uint32) time.Duration
 	HasRunFor(now sharding.Instant, shard uint32, d time.Duration) bool
 
 	StartsAvailable(now sharding.Instant) int
