@@ -17,6 +17,8 @@ type limits struct {
 	metrics []limit
 	// unmeasured says that a hard limit has no figure for its mean, which is then 0.
 	unmeasured bool
+	// triesGuesses says that a shard without a figure fits an empty node, even if the mean does not.
+	triesGuesses bool
 }
 
 // cutOff is what a figure counts as that was too large for its unit, which may have been chosen for smaller nodes.
@@ -129,11 +131,16 @@ func beyondLimits(terms []pluginapi.Term, in *pluginapi.Snapshot) (shards []uint
 	return slices.Compact(shards)
 }
 
+// isGuess reports whether a shard counts as the mean.
+func (l *limit) isGuess(shard uint32) bool {
+	return len(l.values) == 0 || l.values[shard] == pluginapi.UnknownLoad
+}
+
 func (l *limit) of(shard uint32) uint64 {
 	switch {
 	case !l.term.Selects(shard):
 		return 0
-	case len(l.values) == 0 || l.values[shard] == pluginapi.UnknownLoad:
+	case l.isGuess(shard):
 		return l.mean
 	case l.isScaled && l.values[shard] == pluginapi.UnknownLoad-1:
 		return cutOff
@@ -150,6 +157,9 @@ func (ls *limits) exceeded(q query, node int) string {
 	for k := range ls.list {
 		l := &ls.list[k]
 		needed, freed := l.of(q.shard), l.sum(q.leaving)
+		if ls.triesGuesses && l.isGuess(q.shard) {
+			needed = min(needed, max(l.most[node], 1))
+		}
 		if !q.alone {
 			needed += l.used[node] + l.sum(q.arriving)
 		}
@@ -169,7 +179,7 @@ func (ls *limits) isExceeded(node int) bool {
 func (ls *limits) unmeasuredBy(shard uint32) string {
 	for k := range ls.metrics {
 		l := &ls.metrics[k]
-		if l.term.Selects(shard) && (len(l.values) == 0 || l.values[shard] == pluginapi.UnknownLoad) {
+		if l.term.Selects(shard) && l.isGuess(shard) {
 			return l.label
 		}
 	}

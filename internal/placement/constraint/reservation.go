@@ -154,6 +154,7 @@ func (s *Set) limits() *limits {
 	}
 	s.leader.Charge(int(s.t.NumShards()), costOfCount)
 	u.counted = countLimits(s.Policy.terms.Limits, s.loggedPlacement())
+	u.counted.triesGuesses = true // or its figure would never be known
 	u.starts = s.countStarts()
 	for _, r := range u.reservations {
 		for _, a := range r.arrivals {

@@ -78,6 +78,7 @@ var namedPolicies = map[[32]byte]pluginapi.Strategy{
 	specOf("places").Digest:         policy.Strategy[onlyPlaces]{},
 	specOf("gpu").Digest:            policy.Strategy[halfOnGPUs]{},
 	specOf("whole numbers").Digest:  withoutFractions{},
+	specOf("zones").Digest:          policy.Strategy[limitInZone]{},
 	specOf("short plans").Digest:    shortPlans{},
 }
 

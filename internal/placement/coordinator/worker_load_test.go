@@ -58,7 +58,7 @@ func TestFractionsAndLargeLoadsReachTheInput(t *testing.T) {
 		"both":      {[]float64{5000.5, 0.000011}, []uint32{5001, 0}, []uint32{500_050_000, 2}, 10},
 		"large": {
 			[]float64{protocol.MaxLoad, 1e12}, []uint32{pluginapi.UnknownLoad - 1, pluginapi.UnknownLoad - 1},
-			[]uint32{1e9, 1e8}, 10_000 * pluginapi.WholeScale,
+			[]uint32{1e13 / 4096, 1e12 / 4096}, 4096 * pluginapi.WholeScale,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

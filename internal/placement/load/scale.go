@@ -6,7 +6,7 @@ import (
 )
 
 // A strategy's input has 32 bits for a shard's figure. So a metric appears as whole numbers, which every strategy
-// understands, and if those are not exact, also in the finest decimal unit in which its largest figure fits.
+// understands, and if those are not exact, also in the finest unit in which its largest figure fits.
 // A figure far above every hard limit is cut off instead. It fits nowhere anyway, and a coarse unit would make all
 // other shards seem too large.
 
@@ -77,7 +77,7 @@ func (s metricSum) metric(limit protocol.Figure) pluginapi.ShardMetric {
 	unit := protocol.Figure(1)
 	largest = min(largest, limit.Plus(limit))
 	for (largest+unit-1)/unit > maxFigure {
-		unit *= 10
+		unit = coarser(unit)
 	}
 	m.Scaled, m.Scale = unknown(len(s.figures)), pluginapi.Scale(unit)
 	for i, f := range s.figures {
@@ -86,4 +86,12 @@ func (s metricSum) metric(limit protocol.Figure) pluginapi.ShardMetric {
 		}
 	}
 	return m
+}
+
+// coarser returns the next unit. Above 1 it doubles, which keeps both 8 GiB and 5 000 000 000 exact.
+func coarser(unit protocol.Figure) protocol.Figure {
+	if unit < protocol.FigureOne {
+		return 10 * unit
+	}
+	return 2 * unit
 }

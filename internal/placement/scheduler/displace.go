@@ -83,6 +83,9 @@ func (d *displacer) plan(b *batch, waiting []uint32) {
 			continue
 		}
 		movable, needed := d.movable(slot, targets), 0
+		if v.constraints.HasLimits() { // so that few have to move
+			v.sortBySize(movable)
+		}
 		var placed []uint32
 		for j := 0; j < min(len(waiting), maxPlaced) && len(placed)*len(workers) < len(waiting); j++ {
 			with := append(placed, waiting[j])

@@ -37,7 +37,8 @@ func (s *Scheduler) awaitsPartner(c *Call, i uint32) bool {
 		slices.ContainsFunc(c.Input.Busy, func(b pluginapi.Busy) bool { return b.Target == pluginapi.NoTarget })
 }
 
-// Excuses reports whether a strategy is right to decline a shard: no candidate may take it, or an exchange goes on.
+// Excuses reports whether a strategy is right to decline a shard: no candidate may take it, its size is a guess, or an
+// exchange goes on.
 func (s *Scheduler) Excuses(c *Call, i uint32) bool {
-	return s.awaitsPartner(c, i) || !s.view.anyMayTake(i, c.choice.candidates)
+	return s.awaitsPartner(c, i) || s.view.constraints.IsUnmeasured(i) || !s.view.anyMayTake(i, c.choice.candidates)
 }

@@ -32,11 +32,8 @@ func (a *allocator) largestFirst(shards []uint32) []uint32 {
 	if len(fresh) > 0 && len(fresh) < len(shards) {
 		a.next, shards = 0, fresh
 	}
-	sizes := v.relativeSizes(shards)
-	slices.SortFunc(shards, func(i, j uint32) int {
-		return cmp.Or(cmp.Compare(sizes[j], sizes[i]), cmp.Compare(i, j))
-	})
-	end := slices.IndexFunc(shards, func(i uint32) bool { return 2*sizes[i] < sizes[shards[0]] })
+	sizes := v.sortBySize(shards)
+	end := slices.IndexFunc(sizes, func(size float64) bool { return 2*size < sizes[0] })
 	if end < 0 || len(fresh) == 0 {
 		return shards
 	}
@@ -44,27 +41,38 @@ func (a *allocator) largestFirst(shards []uint32) []uint32 {
 	return shards[:end]
 }
 
-// relativeSizes returns, by shard, the greatest share that each of some shards has of their sum for any metric. That
-// is 0 for one without figures.
-func (v *View) relativeSizes(shards []uint32) []float64 {
+// sortBySize puts the largest shards first, and returns their sizes in that order. A size is the greatest share that a
+// shard has of their sum for any metric, or 0 if it has no figures.
+func (v *View) sortBySize(shards []uint32) (sizes []float64) {
+	type sized struct {
+		shard uint32
+		size  float64
+	}
 	v.Charge(len(shards), CostOfRecord)
-	shares, figures := make([]float64, v.NumShards()), make([]float64, len(shards))
+	list, figures := make([]sized, len(shards)), make([]float64, len(shards))
+	for k, i := range shards {
+		list[k].shard = i
+	}
 	for _, metric := range v.WorkerSettings().Metrics {
 		total := 0.0
 		for k, i := range shards {
 			figures[k] = 0
-			if size := v.Size(metric, i); size != protocol.NoFigure {
-				figures[k] = size.Float()
+			if figure := v.Size(metric, i); figure != protocol.NoFigure {
+				figures[k] = figure.Float()
 			}
 			total += figures[k]
 		}
-		for k, i := range shards {
-			if figures[k] > 0 {
-				shares[i] = max(shares[i], figures[k]/total)
-			}
+		for k := 0; total > 0 && k < len(list); k++ {
+			list[k].size = max(list[k].size, figures[k]/total)
 		}
 	}
-	return shares
+	slices.SortFunc(list, func(a, b sized) int {
+		return cmp.Or(cmp.Compare(b.size, a.size), cmp.Compare(a.shard, b.shard))
+	})
+	for k, one := range list {
+		shards[k], figures[k] = one.shard, one.size
+	}
+	return figures
 }
 
 // withinStartRate cuts a list to the shards that worker.start_rate lets start now. Those that have failed come last, or
