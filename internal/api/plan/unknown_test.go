@@ -86,6 +86,7 @@ func TestWorkersAreJudgedByTheLimitsOfTheirPolicy(t *testing.T) {
 		limit             policy.Limit
 		request           request
 		named, unreported bool
+		declared          bool // the names whose values are lacking
 		want              string
 	}{
 		"within":       {request: request{LoadFactor: 1.2}, want: "safe"},
@@ -99,13 +100,25 @@ func TestWorkersAreJudgedByTheLimitsOfTheirPolicy(t *testing.T) {
 		"only shards": {
 			limit: policy.Limit{Of: policy.Shards}, request: request{LoadFactor: 2}, want: "unknown unjudged",
 		},
-		"values lacking": {request: lose("n0"), unreported: true, want: "unknown unjudged"},
+		"values lacking":  {request: lose("n0"), unreported: true, want: "unknown unjudged"},
+		"values declared": {request: lose("n0"), named: true, unreported: true, declared: true, want: "safe"},
 	} {
 		state := edited(t, withFleet(t, 6, 10, 100, c.named), func(s *metadata.State) protocol.Entry {
 			active, _ := s.Strategy("poller")
 			body := &protocol.SetStrategy{Type: "poller", Spec: mine, Expect: active.Seq}
 			return protocol.Entry{Kind: protocol.KindSetStrategy, SetStrategy: body}
 		})
+		if c.declared {
+			state = edited(t, state, func(s *metadata.State) protocol.Entry {
+				body := &protocol.EditNames{Type: "poller"}
+				for _, item := range s.Type("poller").Items()[50:60] {
+					name := item.NamedShard
+					name.Load = protocol.DeclaredLoad{{Metric: "cost", Value: protocol.FigureOf(10)}}
+					body.Put = append(body.Put, name)
+				}
+				return protocol.Entry{Kind: protocol.KindEditNames, EditNames: body}
+			})
+		}
 		if c.unreported {
 			state.Leader.Members[len(state.Leader.Members)-1].Report.Metrics = nil
 		}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/droverhq/drover/internal/api/spec"
 	"github.com/droverhq/drover/internal/placement/coordinator"
+	"github.com/droverhq/drover/internal/placement/load"
+	"github.com/droverhq/drover/internal/placement/metadata"
 	"github.com/droverhq/drover/internal/placement/scheduler"
 	"github.com/droverhq/drover/internal/protocol"
 	"github.com/droverhq/drover/pluginapi"
@@ -34,7 +36,7 @@ func (s *simulation) judgeWorkerLoad(f *findings, t sharding.TypeName, trial Tri
 		f.unknown("the load of %s is not judged, because its strategy has no Limit on a metric", t)
 	}
 	for _, limit := range limits {
-		values := s.reportedValues(t, limit.Of)
+		values := s.knownValues(t, &limit)
 		if n := s.State.Type(t).NumWanted() - len(values); n > 0 {
 			f.unknown("the limit on %q is not judged, because %s of %s reported no value", limit.Of,
 				scheduler.Count(n, "shard"), t)
@@ -77,6 +79,23 @@ func (s *simulation) metricLimits(t sharding.TypeName, in *pluginapi.Snapshot, t
 	return filter(terms.List, func(term pluginapi.Term) bool {
 		return term.Kind == pluginapi.TermLimit && !strings.HasPrefix(term.Of, "#") // as in "#shards"
 	}), err
+}
+
+// knownValues is reportedValues with the stored figures of the shards that wait, and the declared loads of names.
+func (s *simulation) knownValues(t sharding.TypeName, limit *pluginapi.Term) map[uint32]protocol.Figure {
+	typ, values := s.State.Type(t), s.reportedValues(t, limit.Of)
+	stored := metadata.StoredFigures(typ, limit.Of)
+	for i := uint32(0); values != nil && i < typ.NumShards(); i++ {
+		value, reported := values[i]
+		if !reported {
+			value = stored.Of(i)
+		}
+		value = load.WithDeclared(typ, i, limit.Of, value, limit.Hard)
+		if value != protocol.NoFigure && typ.Wanted(i) {
+			values[i] = value
+		}
+	}
+	return values
 }
 
 // reportedValues returns what the workers had reported of a metric before the change, for the shards that should run.

@@ -117,7 +117,7 @@ func (s *Set) evaluate(q query, byOperator bool) Verdict {
 
 func (s *Set) verdict(kind Kind, rule string, n *metadata.Node) Verdict {
 	v := Verdict{Kind: kind, Rule: rule, Node: n.Member.Node, noun: s.t.OwnerNoun()}
-	if kind == PolicyRule {
+	if kind == PolicyRule || kind == HardLimit {
 		v.Trap = s.Policy.Trap(n)
 	}
 	return v

@@ -8,7 +8,8 @@ import (
 
 // A hard limit cannot count a shard that has neither a measured nor a declared figure. So such shards start slowly, as
 // TCP does. A worker first gets one. Then it may wait for as many figures as it has other shards, which doubles its
-// shards with each round of reports. Meanwhile the hard limit counts the new ones as the mean.
+// shards with each round of reports. Meanwhile the hard limit counts the new ones as the mean. That is a guess, so
+// together they get only half of the free room, and the last ones start singly.
 //
 // A shard that has run for FirstFigureTimeout without a figure is no longer waited for. If no shard of the type has a
 // figure by then, nobody reports the metric, and all may start.
@@ -80,7 +81,14 @@ func (s *Set) UnmeasuredStarts(slot uint32) int {
 	if node == pluginapi.NoTarget {
 		return 1
 	}
-	return max(max(starts.others[node], 1)-starts.awaited[node], 0)
+	awaited, allowed := starts.awaited[node], starts.others[node]
+	for _, l := range s.usage.counted.metrics {
+		if l.mean > 0 {
+			places := (l.most[node]-min(l.used[node], l.most[node]))/l.mean + uint64(awaited)
+			allowed = int(min(uint64(allowed), places/2))
+		}
+	}
+	return max(max(allowed, 1)-awaited, 0)
 }
 
 func (s *Set) checkSlowStart(q query) (bool, string) {

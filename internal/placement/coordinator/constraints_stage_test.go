@@ -43,6 +43,7 @@ type script struct {
 	forbidden  string            // a node, for the subject
 	most       map[string]uint64 // a hard limit on the shards of some nodes
 	limitsCost bool              // a hard limit on a metric that nobody reports
+	traps      string            // a node for which the terms cannot be evaluated
 	hidesTerms bool
 	fails      bool
 	moves      bool // a rebalance moves the subject to x, whatever the terms say
@@ -72,7 +73,11 @@ func (p *script) terms(in *pluginapi.Snapshot) *constraint.Terms {
 	if p.hidesTerms {
 		return nil
 	}
-	return constraint.TermsOf(list)
+	terms := constraint.TermsOf(list)
+	if p.traps != "" {
+		terms.Failed = map[int]string{in.NodeIndex(p.traps): "trap: boom"}
+	}
+	return terms
 }
 
 func (p *script) decide(ask AskStrategy) StrategyAnswered {

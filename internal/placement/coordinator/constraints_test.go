@@ -251,3 +251,9 @@ func TestARestoreDoesNotFollowASwapIntoTheLog(t *testing.T) {
 	require.Len(t, answers, 1)
 	assert.Contains(t, answers[0].Err, RestoreWaits)
 }
+
+func TestALimitThatTrapsIsNotCalledFull(t *testing.T) {
+	s := workerStage(t)
+	s.swap(func(p *script) { p.most["y"], p.traps = 0, "y" })
+	assert.Contains(t, s.ask(s.moveOf(subject, "y")).Err, "Limit 1 fails for worker y (trap: boom)")
+}

@@ -124,7 +124,10 @@ func (m *Machine) monitorDecision(r *run, t *metadata.Type, c *scheduler.Call, r
 	before := w.reported
 	w.reported = map[finding.Name]bool{}
 	for _, f := range m.Findings(t.Name()) {
-		revert := m.onProbation(t) && m.state.FindingPolicy(t.Name()).Enforce && m.mayRevert(r, t)
+		// A node that the policy leaves out is that node's fault, since the swap has tried all that were there.
+		isLeftOut := f.Name == finding.FailedCall && r.failedCalls(t) == nil && r.policy().HasTraps()
+		isEnforced := !isLeftOut && m.onProbation(t) && m.state.FindingPolicy(t.Name()).Enforce
+		revert := isEnforced && m.mayRevert(r, t)
 		w.reported[f.Name] = revert
 		if reverted, known := before[f.Name]; !known || revert && !reverted {
 			m.reportFinding(r, t, f, revert)

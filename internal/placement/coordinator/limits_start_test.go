@@ -74,6 +74,16 @@ func TestShardsWithoutFiguresStartAFewAtATime(t *testing.T) {
 	assert.Empty(t, r.m.Findings("t"))
 }
 
+func TestShardsWithoutFiguresExceedALimitByOneShardAtMost(t *testing.T) {
+	r := newSizedRig(t, 1, nil)
+	r.list("small", 64, 0.4, 0)
+	r.list("larger", 200, 0.7, 0)
+	for end := r.at.Add(2 * time.Minute); r.at < end; r.tick() {
+		require.LessOrEqual(t, r.fullest(), 55.7)
+	}
+	assert.Greater(t, r.fullest(), 54.0)
+}
+
 func TestTheStartsDoubleAsShardsAreMeasured(t *testing.T) {
 	r := newSizedRig(t, 4, nil)
 	r.list("n", 2000, 0.1, 0)

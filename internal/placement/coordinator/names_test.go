@@ -271,7 +271,11 @@ func TestWiderNamesMakeRoom(t *testing.T) {
 		require.Empty(t, r.ask(SwapStrategy{Type: "t", Spec: specOf(strategy)}).Err)
 		r.put(items("any", 15, "")...)
 		r.run(time.Minute)
-		r.put(items("eu", 9, "zone=eu")...)
+		narrow := items("eu", 9, "zone=eu")
+		for k := range narrow { // so that they do not start slowly
+			narrow[k].Load = protocol.DeclaredLoad{{Metric: "cost", Value: protocol.FigureOf(10)}}
+		}
+		r.put(narrow...)
 		took := r.until(func() bool {
 			for _, w := range r.workers {
 				require.LessOrEqual(t, w.shards(), 5, strategy)

@@ -555,6 +555,16 @@ func TestAWorkerForWhichRequireFailsIsNamed(t *testing.T) {
 	assert.Contains(t, r.ask(MoveShard{"t", 0, "e3", ""}).Err, "fails for worker e3 (trap: boom)")
 }
 
+func TestAWorkerThatIsLeftOutRevertsNoSwap(t *testing.T) {
+	r := newRuledRig(t, "e1", "e2")
+	r.swap("europe")
+	r.modules.traps = "e3"
+	r.add("e3")
+	r.run(time.Minute)
+	require.Len(t, r.m.Findings("t"), 1)
+	assert.Equal(t, "europe", r.active())
+}
+
 func TestAShardLeavesAForbiddenNodeForASlowOneButNotAFailingOne(t *testing.T) {
 	owners := map[protocol.Fault]sharding.NodeID{protocol.FaultSlowDisk: "ea", protocol.FaultService: "us"}
 	for fault, want := range owners {

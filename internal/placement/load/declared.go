@@ -29,13 +29,14 @@ func (lt *Table) columnsWithDeclared(t *metadata.Type, isLimited Limited) (colum
 		}
 		limited, _ := isLimited(metric)
 		for i, measured := range columns[k].values {
-			columns[k].values[i] = withDeclared(t, uint32(i), metric, measured, limited)
+			columns[k].values[i] = WithDeclared(t, uint32(i), metric, measured, limited)
 		}
 	}
 	return columns
 }
 
-func withDeclared(
+// WithDeclared returns the figure that a shard counts with, given its measured one or protocol.NoFigure.
+func WithDeclared(
 	t *metadata.Type, shard uint32, metric string, measured protocol.Figure, limited bool,
 ) protocol.Figure {
 	declared, declares := metadata.DeclaredLoad(t, shard, metric)
@@ -50,5 +51,5 @@ func withDeclared(
 
 // Size returns the larger of a shard's measured and declared figures for a metric, or protocol.NoFigure.
 func (lt *Table) Size(t *metadata.Type, metric string, shard uint32) protocol.Figure {
-	return withDeclared(t, shard, metric, lt.Figure(t, metric, shard), true)
+	return WithDeclared(t, shard, metric, lt.Figure(t, metric, shard), true)
 }

@@ -135,7 +135,7 @@ func (v *View) noNodeFor(i uint32, nodes []sharding.Member) string {
 	if v.constraints.IsOversized(i, nodes) {
 		reasons += "; it would not even fit alone"
 	}
-	return fmt.Sprintf("no available %s may take it: %s: add one that may, or %s", v.ownerNoun(), reasons,
+	return fmt.Sprintf("no available %[1]s may take it: %[2]s: add a %[1]s that may, or %[3]s", v.ownerNoun(), reasons,
 		refused[0].Remedy())
 }
 
