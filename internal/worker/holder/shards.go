@@ -291,6 +291,11 @@ func (h *Holder) onEnded(g workerapi.Grant, err error) {
 	h.reconcile(g.Shard())
 }
 
+// awaitsItself reports whether a grant is to start again once it has ended.
+func (h *Holder) awaitsItself(s *shard) bool {
+	return s.wanted == s.grant && h.startable(s.wanted) != unlisted
+}
+
 // report returns all that the worker has to say.
 func (h *Holder) report() workerapi.Call {
 	call := h.config.Identity
@@ -311,6 +316,8 @@ func (h *Holder) report() workerapi.Call {
 		case s.phase == prepared && h.listed[s.grant] == inPrepare:
 			call.Prepared = append(call.Prepared, s.grant)
 			continue
+		case s.preparation && !h.quitting() && !h.awaitsItself(s): // it takes room until it has ended
+			call.Busy = append(call.Busy, s.grant)
 		case s.acknowledged || s.preparation:
 		case s.phase == running || s.phase == restarting && !h.config.Prepare:
 			call.Running = append(call.Running, s.grant)

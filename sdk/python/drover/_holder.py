@@ -522,6 +522,8 @@ class Holder:
                 runs = shard.phase == "running" or (shard.phase == "restarting" and not self._prepare)
                 (running if runs else busy).append(shard.grant)
             wanted = self._startable(shard)
+            if shard.preparation and not self._quitting and wanted != shard.grant:  # it takes room until it has ended
+                busy.append(shard.grant)
             if wanted and (wanted != shard.grant or unreported) and spare > 0:  # it starts once the old one has ended
                 (busy if self._listed[wanted] == "run" else preparing).append(wanted)
                 spare -= 1

@@ -498,6 +498,9 @@ export class Holder {
             if (!unreported)
                 (phase === "running" || (phase === "restarting" && !prepares) ? running : busy).push(grant);
             const wanted = this.#startable(shard); // it starts once the old one has ended
+            const takesRoom = shard.preparation && !this.#quitting && wanted?.[1] !== grant[1];
+            if (takesRoom)
+                busy.push(grant);
             if (wanted && (wanted[1] !== grant[1] || unreported) && spare-- > 0) {
                 (this.#listOf(wanted) === "run" ? busy : lists.preparing).push(wanted);
             }
