@@ -282,6 +282,7 @@ func (m *Machine) followRestore(r *protocol.Restore) {
 // reconcileWorker is reconcile for a worker type.
 func (m *Machine) reconcileWorker(r *run, t *metadata.Type, i uint32) {
 	f := m.fleetOf(t)
+	f.KeepFormerSize(i)
 	f.ShardChanged(m.at, i)
 	r.scheduler.ShardChanged(i)
 	if t.Named() {

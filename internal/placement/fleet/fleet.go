@@ -37,6 +37,7 @@ type Mutations struct {
 
 	Deaths bool // an expiry counts against no shard
 	Shared bool // the health of each worker counts at once, and alone
+	Room   bool // a reply starts shards whatever the worker still holds
 
 	// Calls is for package model, which cannot call for a worker because it lacks its ID. Each registered worker is
 	// established, never expires, and starts its shards at once.
@@ -72,6 +73,9 @@ type Fleet struct {
 
 	pausedUntil sharding.Instant // no shard starts before; see restore.go
 	sawAhead    bool             // a worker has caused a pause in this term
+
+	began       sharding.Instant      // the term
+	formerSizes map[uint32]formerSize // by shard; see room.go
 }
 
 // session is the leader's contact with one worker.
@@ -97,6 +101,8 @@ type session struct {
 	ahead bool
 	// withheld: its latest reply has omitted a shard because of a pause, so that start is not late.
 	withheld bool
+	// unsureSince is when its replies began to omit shards because its room is unknown, or 0 if the latest has not.
+	unsureSince sharding.Instant
 
 	leaving, gone  bool             // as it has said
 	replaced       bool             // a newer process has claimed its name
@@ -117,6 +123,7 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 	f := &Fleet{
 		t: t, loads: loads, leases: lease.NewLedger(0, lease.Mutations{}), off: off, sessions: map[uint32]*session{},
 		shards: newShards(t.NumShards()), pending: newPending(), changed: true, emptyAt: math.MinInt64,
+		began: now, formerSizes: map[uint32]formerSize{},
 	}
 	f.size = t.NumExpected()
 	for _, n := range t.Slots() {

@@ -1,0 +1,186 @@
+package fleet
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/droverhq/drover/internal/placement/metadata"
+	"github.com/droverhq/drover/internal/protocol"
+	"github.com/droverhq/drover/internal/protocol/workerapi"
+	"github.com/droverhq/drover/pluginapi"
+	"github.com/droverhq/drover/sharding"
+)
+
+// The scheduler counts what the log gives a worker, but the process may hold more: a shard that it has lost, or whose
+// stop has timed out, or an aborted preparation. A name with new data also returns to its owner whatever its new load.
+//
+// A call lists all that its worker holds, and only the reply to it can add to that. So a reply leaves out each start
+// and preparation that would take those lists over a hard limit. It follows when there is room. Otherwise it times
+// out, and the shard is tried on another worker. A shard without any figure counts as nothing here.
+//
+// A new leader does not know the sizes of names that were edited before its term, and may not have read the limits
+// yet. Then it starts nothing beside a shard that is ending, for at most unknownRoomTimeout.
+
+const (
+	unknownRoomTimeout = time.Minute
+
+	roomDetail = "some shards wait for room under a hard limit"
+)
+
+// formerSize is the most that a shard's grants up to an epoch may hold, by metric. Its name has since been deleted or
+// got new data, so the present figures are not about them.
+type formerSize struct {
+	epoch   sharding.Epoch
+	figures map[string]protocol.Figure
+}
+
+// KeepFormerSize must precede ShardChanged, which forgets the figures of an edited name.
+func (f *Fleet) KeepFormerSize(i uint32) {
+	old, it, metrics := f.shards.items[i], f.t.Item(i), f.t.WorkerSettings().Metrics
+	if old == nil || old.Deleted || len(metrics) == 0 {
+		return
+	}
+	if it != nil && !it.Deleted && it.Name == old.Name && bytes.Equal(it.Data, old.Data) {
+		return
+	}
+	figures := map[string]protocol.Figure{}
+	for _, metric := range metrics {
+		declared, _ := old.Load.Of(metric)
+		measured := f.loads.Figure(f.t, metric, i)
+		figures[metric] = max(f.formerSizes[i].figures[metric], orZero(declared), orZero(measured))
+	}
+	f.formerSizes[i] = formerSize{f.t.Epoch(i), figures}
+}
+
+func orZero(figure protocol.Figure) protocol.Figure {
+	if figure == protocol.NoFigure {
+		return 0
+	}
+	return figure
+}
+
+// sizeOf returns what a grant counts against a limit.
+func (f *Fleet) sizeOf(g workerapi.Grant, limit *pluginapi.Term) protocol.Figure {
+	i := g.Shard()
+	switch {
+	case i >= f.t.NumShards() || !limit.Selects(i):
+		return 0
+	case limit.Of == "#shards":
+		return protocol.FigureOne
+	}
+	size := orZero(f.loads.Size(f.t, limit.Of, i))
+	if former := f.formerSizes[i]; g.Epoch() <= former.epoch {
+		return max(size, former.figures[limit.Of])
+	}
+	return size
+}
+
+// usage is what one worker holds against one hard limit.
+type usage struct {
+	limit       *pluginapi.Term
+	total, most protocol.Figure
+	sizes       map[uint32]protocol.Figure // by shard, because one of its grants starts only after the other has ended
+}
+
+func (u *usage) totalWith(shard uint32, size protocol.Figure) protocol.Figure {
+	return u.total.Plus(size - min(size, u.sizes[shard]))
+}
+
+// room is what one worker holds against all hard limits.
+type room struct {
+	fleet  *Fleet
+	usages []*usage
+}
+
+func (f *Fleet) roomOf(who sharding.Member, held []workerapi.Grant) room {
+	r := room{fleet: f}
+	for limit, most := range f.Constraints().HardLimitsOf(who) {
+		u := &usage{limit: limit, most: protocol.FigureOf(float64(most)), sizes: map[uint32]protocol.Figure{}}
+		r.usages = append(r.usages, u)
+	}
+	for _, g := range held {
+		r.add(g)
+	}
+	return r
+}
+
+func (r room) add(g workerapi.Grant) {
+	for _, u := range r.usages {
+		i, size := g.Shard(), r.fleet.sizeOf(g, u.limit)
+		u.total = u.totalWith(i, size)
+		u.sizes[i] = max(u.sizes[i], size)
+	}
+}
+
+func (r room) fits(g workerapi.Grant) bool {
+	return !slices.ContainsFunc(r.usages, func(u *usage) bool {
+		return u.limit.Selects(g.Shard()) && u.totalWith(g.Shard(), r.fleet.sizeOf(g, u.limit)) > u.most
+	})
+}
+
+// withholdExcess removes the starts and preparations for which a worker has no room from its reply.
+func (f *Fleet) withholdExcess(now sharding.Instant, s *session, c *workerapi.Call, r *workerapi.Reply) {
+	unsureSince := cmp.Or(s.unsureSince, now)
+	s.unsureSince = 0
+	addsNothing := len(r.Prepare) == 0 && slices.Equal(r.Run, c.Running)
+	if addsNothing || f.off.Room || f.Constraints().Policy.PermitsAll() {
+		return
+	}
+	held := slices.Concat(c.Running, c.Busy, c.Preparing, c.Prepared)
+	isListed, isPrepared := setOf(held, c.Failed), map[uint32]bool{}
+	for _, g := range slices.Concat(c.Preparing, c.Prepared) {
+		isPrepared[g.Shard()] = true
+	}
+	if f.isRoomUnknown(now, c, r) {
+		s.unsureSince = unsureSince
+	}
+	waits := s.unsureSince != 0 && now.Sub(unsureSince) < unknownRoomTimeout
+	room, declares := f.roomOf(s.member, held), metadata.DeclarationsOf(f.t).Names > 0
+	isWithheld := func(g workerapi.Grant) bool {
+		switch {
+		case isListed[g]:
+		case isPrepared[g.Shard()] && !declares: // it is loaded already, and nothing says that it will be larger
+		case waits && !isPrepared[g.Shard()], !room.fits(g):
+			return true
+		default:
+			room.add(g)
+		}
+		return false
+	}
+	all := len(r.Run) + len(r.Prepare)
+	r.Run = slices.DeleteFunc(r.Run, isWithheld)
+	r.Prepare = slices.DeleteFunc(r.Prepare, isWithheld)
+	if len(r.Run)+len(r.Prepare) == all {
+		return
+	}
+	s.preparing = nil
+	for _, g := range r.Prepare {
+		s.preparing = append(s.preparing, g.Shard())
+	}
+	s.withheld, r.Detail = s.withheld || waits, cmp.Or(r.Detail, roomDetail)
+	if waits && r.State == workerapi.Up { // nothing would end its wait, so it has to call again
+		r.State = workerapi.Joining
+	}
+}
+
+// isRoomUnknown reports whether a worker may hold more than the leader can count.
+func (f *Fleet) isRoomUnknown(now sharding.Instant, c *workerapi.Call, r *workerapi.Reply) bool {
+	goesOn := setOf(r.Run, r.Prepare)
+	hasEnding := slices.ContainsFunc(slices.Concat(c.Running, c.Busy, c.Preparing, c.Prepared),
+		func(g workerapi.Grant) bool { return !goesOn[g] })
+	constraints := f.Constraints()
+	if !constraints.Policy.Binds() {
+		return hasEnding || metadata.DeclarationsOf(f.t).Names > 0
+	}
+	return hasEnding && constraints.HasLimits() && f.t.Named() && now.Sub(f.began) < unknownRoomTimeout
+}
+
+func setOf(lists ...[]workerapi.Grant) map[workerapi.Grant]bool {
+	set := map[workerapi.Grant]bool{}
+	for _, g := range slices.Concat(lists...) {
+		set[g] = true
+	}
+	return set
+}
