@@ -27,18 +27,19 @@ const (
 	featurePrepare                         // a worker starts a shard that it has prepared
 	featureKeepFor                         // a shard waits for the worker that has left
 	featureDeadly                          // a shard is in quarantine, because it has killed workers
+	featureDeclared                        // a name with a declared load starts under a hard limit on sizes
 	featureWaiting                         // a shard rightly waits after the faults; every mixed run may have this
 
 	policyFeatures = featureRequire | featureCountLimit | featureSizeLimit
 	// workerFeatures apply only to the worker type, which cannot be co-located.
 	workerFeatures = featureSizeLimit | featureNames | featureMaxShards | featurePrepare | featureKeepFor |
-		featureDeadly
+		featureDeadly | featureDeclared
 )
 
 // featureLabels are in the order of the bits.
 var featureLabels = []string{
 	"type-rules", "require", "count-limit", "pins", "swaps", "restores", "colocation", "size-limit", "names",
-	"max-shards", "prepare", "keep-for", "deadly", "waiting",
+	"max-shards", "prepare", "keep-for", "deadly", "declared", "waiting",
 }
 
 // These are the faults that a mixed run has only with a feature.

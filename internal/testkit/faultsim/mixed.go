@@ -24,7 +24,8 @@ import (
 
 // worldMix is the state of a mixed run.
 type worldMix struct {
-	sizes   []int // the true sizes of the workers' shards, by their numbers
+	sizes   []int // the true sizes of the workers' shards; see sizeOfStart
+	limits  worldLimits
 	restore worldRestore
 	lifted  bool // step 2 has begun
 }
@@ -50,6 +51,9 @@ func drawFeatures(seed uint64) features {
 		if rng.IntN(5) < 3 {
 			drawn |= f
 		}
+	}
+	if !drawn.has(featureNames) || !drawn.has(featureSizeLimit) {
+		drawn &^= featureDeclared
 	}
 	return drawn
 }

@@ -50,7 +50,20 @@ func TestMixed(t *testing.T) {
 	}
 	if *simFrom == 1 && len(results) >= coveringSeeds {
 		assertFeaturesMeet(t, results[:coveringSeeds])
+		assertFiguresMeetElections(t, results[:coveringSeeds])
 	}
+}
+
+// assertFiguresMeetElections requires new leaders that find stored figures, and shards that have to start slowly.
+func assertFiguresMeetElections(t *testing.T, results []Result) {
+	var recalled, restarted, slowStarts int
+	for _, r := range results {
+		recalled += r.workers.recalled
+		restarted += r.workers.recalledAfterRestart
+		slowStarts += r.workers.slowStarts
+	}
+	t.Logf("%d leaders find stored figures, %d after a restart; %d find a slow start", recalled, restarted, slowStarts)
+	assert.Positive(t, min(recalled, restarted, slowStarts))
 }
 
 func replayMixed(t *testing.T, plain Options) {
@@ -98,6 +111,26 @@ func assertFeaturesMeet(t *testing.T, results []Result) {
 		}
 	}
 	t.Logf("the rarest pair is %v, in %d of %d seeds", rarest, fewest, len(results))
+}
+
+// TestHardLimitMutations lets replies start shards whatever a worker still holds, and I49 must notice.
+func TestHardLimitMutations(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs many seeds")
+	}
+	for seed := uint64(1); seed <= 1000; seed++ {
+		o := mixed(seed)
+		if !o.mixed.has(featureDeclared) {
+			continue
+		}
+		o.Coordinator.Workers.Room = true
+		if v := Run(o).Violation; v != nil && v.Invariant == "I49" {
+			t.Logf("seed %d: %v", seed, v)
+			assert.Nil(t, Run(mixed(seed)).Violation, "with the check")
+			return
+		}
+	}
+	t.Error("no seed notices")
 }
 
 // TestMixedRunsRepeat shows that a record can be compared with a later one.

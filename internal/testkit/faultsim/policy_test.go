@@ -35,7 +35,7 @@ func (statedPolicy) Policy(c *policy.Config) (p policy.Policy) {
 		addLimit(policy.Shards, terms.shards)
 	}
 	if terms.size > 0 {
-		addLimit(sizeMetric, terms.size)
+		addLimit(sizeMetric, terms.size/sizeParts)
 	}
 	return p
 }

@@ -22,6 +22,7 @@ const (
 // workerCounts shows what a run has covered.
 type workerCounts struct {
 	changes, fenced, failed, replaced, resized, quarantined, outages, prepared, digests int
+	recalled, recalledAfterRestart, slowStarts                                          int // see noteElection
 }
 
 // hold is a start of a shard.
@@ -192,6 +193,7 @@ func (w *world) followWorkers(s *metadata.State, a Applied) {
 		w.judgeLastFault(e)
 	}
 	w.followNames(s)
+	w.followLimits(s.Type(workerType), before)
 	w.judgeHolds()
 }
 

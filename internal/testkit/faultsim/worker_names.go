@@ -53,11 +53,14 @@ func (w *world) editNames() {
 			rule := []string{"", "", "zone=a", "zone=b"}[w.rng.IntN(4)]
 			w.names.puts += w.rng.IntN(2)
 			data := fmt.Sprintf("1%04d", w.names.puts/8)
-			e.Put = append(e.Put, protocol.NamedShard{Name: name, Data: []byte(data), Require: rule})
+			e.Put = append(e.Put, protocol.NamedShard{
+				Name: name, Data: []byte(data), Require: rule, Load: w.declaredLoad(name, data),
+			})
 		}
 	}
 	w.ask(coordinator.EditNames{Body: e}, nil)
-	if len(e.Put) > 1 { // another rule, while the data that it must keep is not applied yet
+	// Another rule, while the data that it must keep is not applied yet. If that is lost, the name declares no load.
+	if len(e.Put) > 1 && !w.declares() {
 		put := protocol.NamedShard{Name: e.Put[0].Name, Require: e.Put[1].Require}
 		w.ask(coordinator.EditNames{
 			Body:    protocol.EditNames{Type: workerType, Put: []protocol.NamedShard{put}},

@@ -24,14 +24,6 @@ const workerType sharding.TypeName = "poller"
 // sizeMetric is the metric in which workers report the sizes of their shards.
 const sizeMetric = "level"
 
-// sizeOf returns the true size of a worker's shard.
-func (w *world) sizeOf(shard uint32) int {
-	if w.opts.mixed == 0 {
-		return int(shard)
-	}
-	return w.mix.sizes[int(shard)%len(w.mix.sizes)]
-}
-
 type worldWorkers struct {
 	settings protocol.WorkerSettings
 	strategy string    // in the nodes' files
@@ -59,6 +51,7 @@ type worker struct {
 	holder    *holder.Holder
 	shards    map[workerapi.Grant]bool  // those that have been started and have not ended; true while they are stopping
 	preparing map[uint32]holder.Prepare // those of them that have no grant yet
+	sizes     map[uint32]int            // of the latest start of each shard
 
 	alive       bool
 	leaving     bool // it has been asked to
@@ -92,7 +85,7 @@ func (w *world) startWorker(name sharding.NodeID) {
 	}
 	k := &worker{
 		w: w, member: identity.Member(workerType), alive: true, shards: map[workerapi.Grant]bool{},
-		zone: identity.Zone, preparing: map[uint32]holder.Prepare{},
+		zone: identity.Zone, preparing: map[uint32]holder.Prepare{}, sizes: map[uint32]int{},
 		// Most clocks are as fast or as slow as they may be.
 		clock: clock{offset: w.rng.Int64N(int64(time.Hour)), rate: 1 + maxDrift*float64(w.rng.IntN(3)-1)},
 		holder: holder.New(holder.Config{
@@ -165,7 +158,7 @@ func (k *worker) execute(c holder.Command) {
 		k.post(c.Timeout, holder.WaitEnded{Seq: c.Seq})
 	case holder.Start:
 		w.judgeStart(k, c)
-		k.shards[c.Grant] = false
+		k.load(c)
 		k.dieOf(c.Grant.Shard())
 		if w.now < k.brokenUntil {
 			k.end(0, c.Grant, errStart)
@@ -173,7 +166,8 @@ func (k *worker) execute(c holder.Command) {
 			k.post(work, holder.Started{Grant: c.Grant})
 		}
 	case holder.Prepare:
-		k.shards[c.Grant], k.preparing[c.Grant.Shard()] = false, c
+		k.load(holder.Start(c))
+		k.preparing[c.Grant.Shard()] = c
 		k.dieOf(c.Grant.Shard())
 		if w.now < k.brokenUntil {
 			k.end(0, c.Grant, errStart)
@@ -183,6 +177,9 @@ func (k *worker) execute(c holder.Command) {
 	case holder.Promote:
 		k.promote(c.Grant, work)
 	case holder.Stop:
+		if w.declares() && w.rng.IntN(3) == 0 { // it keeps its room meanwhile
+			work += w.upTo(w.workerLease())
+		}
 		k.end(work, c.Grant, nil)
 	case holder.Exit:
 		k.kill()
@@ -234,7 +231,7 @@ func (k *worker) call(c holder.Send) {
 	w, p := k.w, k.w.nodes[c.Node].proc
 	c.Call.Load = map[string][]float64{sizeMetric: make([]float64, len(c.Running))}
 	for i, g := range c.Running {
-		c.Call.Load[sizeMetric][i] = float64(w.sizeOf(g.Shard()))
+		c.Call.Load[sizeMetric][i] = loadOf(k.sizes[g.Shard()])
 	}
 	if err := c.Call.Validate(); err != nil {
 		w.fail("workers", "%v makes an invalid call: %v", k.member, err)

@@ -34,7 +34,7 @@ func TestWorkers(t *testing.T) {
 		all = workerCounts{
 			all.changes + c.changes, all.fenced + c.fenced, all.failed + c.failed, all.replaced + c.replaced,
 			all.resized + c.resized, all.quarantined + c.quarantined, all.outages + c.outages, 0,
-			all.digests + c.digests,
+			all.digests + c.digests, 0, 0, 0,
 		}
 		if r.Violation != nil && !t.Failed() {
 			t.Error(report(o, r))
