@@ -56,6 +56,7 @@ type workerOrder struct {
 	Zone          string
 	Load          time.Duration // how long a shard takes to prepare; 0 if the worker prepares none
 	Serve         string        // the address on which the process answers the router
+	Limit         int           // the process exits if the data of its names add up to more; 0 for no limit
 }
 
 // holdRecords is the shared file, which is sparse.
@@ -108,8 +109,9 @@ func shardCost(shard int) float64 {
 // recorder writes the records of a process.
 type recorder struct {
 	*holdRecords
-	mu   sync.Mutex
-	open []openHold
+	mu       sync.Mutex
+	open     []openHold
+	occupied atomic.Int64 // see occupy
 }
 
 type openHold struct {
@@ -251,6 +253,10 @@ func (o workerOrder) run() error {
 			Addresses: o.Addresses, Token: o.Token, CAFile: o.CAFile, Type: workerType, Name: name, Keep: o.Keep,
 			Zone: o.Zone, Prepare: o.Load > 0, Address: o.Serve,
 			Handle: func(ctx context.Context, s *worker.Shard) error {
+				if o.Limit > 0 {
+					release := r.occupy(s, o.Limit)
+					defer release()
+				}
 				if o.Load == 0 || r.prepare(ctx, s, o.Load) {
 					r.handle(ctx, i, s)
 				}
