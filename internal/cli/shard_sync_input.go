@@ -109,7 +109,9 @@ func explainSyncItem(text []byte, err error) error {
 			}
 		case "load":
 			if err := json.Unmarshal(fields[key], new(spec.DeclaredLoad)); err != nil {
-				return err
+				var name string
+				_ = json.Unmarshal(fields["name"], &name) // it only helps to find the item
+				return fmt.Errorf("the name %.253q: %w", name, err)
 			}
 		case "paused":
 			if json.Unmarshal(fields[key], new(bool)) != nil {
