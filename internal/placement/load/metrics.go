@@ -103,11 +103,14 @@ func (r *report) enterColumn(t *metadata.Type, c *column, m *protocol.Metric) {
 }
 
 // restoreMetrics takes from a backup the values that are unknown. It skips stored metrics, since it may have figures
-// that the log has forgotten since.
+// that the log has forgotten since. It skips names too, whose data may have changed, once a hard limit can do without.
 func (lt *Table) restoreMetrics(now sharding.Instant, metrics []protocol.Metric) {
 	for k := range metrics {
 		t, c := lt.columnOf(&metrics[k], now)
 		if c == nil || c.isStored(t) {
+			continue
+		}
+		if t.Named() && lt.state.Version() >= protocol.VersionOfStoredFigures {
 			continue
 		}
 		for j, s := range metrics[k].Shards {

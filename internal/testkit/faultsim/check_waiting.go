@@ -43,7 +43,7 @@ func (w *world) onceNoShardWaits(f func()) {
 		if w.now > began+int64(pollFor) {
 			w.fail("I48", "there is no leader, the restore does not end, or shards keep waiting in turn")
 		}
-		if w.isAnyShardDue(dueSince) {
+		if w.isAnyShardDue(dueSince) || w.isAnyWorkerOverLimit(began+int64(workersSettle)) {
 			w.schedule(w.now+int64(pollInterval), nil, poll)
 		} else {
 			f()
@@ -98,7 +98,7 @@ func (w *world) judgeStoredSize(t *metadata.Type, shard uint32) (why string) {
 	if !t.HasWorkers() || termsInForce(t).size == 0 {
 		return ""
 	}
-	stored, size := metadata.StoredFigures(t, sizeMetric).Of(shard), protocol.FigureOf(float64(w.sizeOf(shard)))
+	stored, size := metadata.StoredFigures(t, sizeMetric).Of(shard), protocol.FigureOf(loadOf(w.sizeOf(shard)))
 	if stored == size || stored == protocol.NoFigure && t.Owner(shard) == 0 {
 		return ""
 	}
@@ -228,7 +228,7 @@ func (w *world) totalSize(shards []uint32) (total int) {
 // assumedSize returns the most that a leader may take a waiting shard for. Only an owner reports a size, so the log
 // may lack it. The leader then uses the mean of those that it has: of all running shards, and of any others.
 func (w *world) assumedSize(t *metadata.Type, shard uint32) int {
-	if metadata.StoredFigures(t, sizeMetric).Of(shard) != protocol.NoFigure {
+	if w.declares() || metadata.StoredFigures(t, sizeMetric).Of(shard) != protocol.NoFigure {
 		return w.sizeOf(shard)
 	}
 	var known []uint32
