@@ -98,6 +98,68 @@ func TestAnAbortedPreparationKeepsItsRoom(t *testing.T) {
 	assert.Len(t, r.call("t", call).Replies[0].Run, 1)
 }
 
+// The target grows a little over its limit while it prepares.
+func TestAPreparedShardStartsWhateverItsWorkerHolds(t *testing.T) {
+	r := newSizedRig(t, 1, nil)
+	r.list("a", 1, 25, 25)
+	r.run(time.Minute)
+	target := r.addPreparing()
+	target.load, target.loadTime = r.sizeOf, 100*time.Second
+	r.run(2 * workerLease)
+	resident := declaring("b", "1", 29.9)
+	resident.Require, r.sizes["b"] = "name="+target.call.Name, 29.9
+	r.put(resident)
+	r.run(time.Minute)
+	require.Empty(t, r.ask(PinShard{Type: "t", Name: "a0", Node: sharding.NodeID(target.call.Name)}).Err)
+	r.run(time.Second)
+	r.sizes["b"] = 30.5
+	assert.Less(t, r.until(func() bool { return target.shards() == 2 }), 2*time.Minute)
+}
+
+func TestAWorkerThatPreparesDelaysAWithheldShardNoLongerThanAnother(t *testing.T) {
+	r := newSizedRig(t, 0, nil)
+	w := r.addPreparing()
+	r.put(declaring("old", "1", 40))
+	r.run(2 * time.Minute)
+	w.hangs = true
+	require.Empty(t, r.edit(protocol.EditNames{Delete: []string{"old"}}).Err)
+	r.run(time.Minute)
+	require.Empty(t, r.ask(Pause{On: true}).Err)
+	r.put(declaring("a", "1", 25), declaring("b", "1", 25)) // a takes the number of old, and b is withheld
+	r.run(time.Second)
+	other := r.addPreparing()
+	assert.Less(t, r.until(func() bool { return other.shards() == 1 }), time.Minute)
+	_, reason := r.m.ShardFailure("t", 1)
+	assert.Contains(t, reason, "room")
+}
+
+func TestANumberDoesNotKeepTheSizeOfItsLastName(t *testing.T) {
+	r, w := newHungRig(t)
+	w.hangs = false
+	r.run(time.Minute)
+	r.put(declaring("a", "1", 1))
+	r.run(time.Minute)
+	w.hangs = true
+	r.put(declaring("a", "2", 1))
+	r.run(time.Second)
+	r.put(declaring("b", "1", 20))
+	r.run(time.Second)
+	assert.Len(t, w.reply.Run, 1)
+}
+
+func TestANewLeaderWaitsForNoStopOfAKnownSize(t *testing.T) {
+	r := newSizedRig(t, 1, nil)
+	r.list("old", 1, 1, 1)
+	r.run(time.Minute)
+	r.failOver()
+	r.run(2 * time.Second)
+	r.workers[0].hangs = true
+	require.Empty(t, r.edit(protocol.EditNames{Pause: []string{"old0"}}).Err)
+	r.run(time.Second)
+	r.list("new", 1, 1, 1)
+	assert.Less(t, r.until(func() bool { return len(r.workers[0].reply.Run) > 0 }), 5*time.Second)
+}
+
 // No limit is in force yet, so the log has no figures.
 func TestThePreviousLeadersLoadsBringNoFigureOfOldData(t *testing.T) {
 	r := newNamedRig(t, nil)

@@ -75,6 +75,7 @@ type Fleet struct {
 	sawAhead    bool             // a worker has caused a pause in this term
 
 	began       sharding.Instant      // the term
+	firstIndex  uint64                // of the log, at that time
 	formerSizes map[uint32]formerSize // by shard; see room.go
 }
 
@@ -103,6 +104,8 @@ type session struct {
 	withheld bool
 	// unsureSince is when its replies began to omit shards because its room is unknown, or 0 if the latest has not.
 	unsureSince sharding.Instant
+	// lacksRoom has the shards that its latest reply has omitted because of a hard limit.
+	lacksRoom metadata.ShardSet
 
 	leaving, gone  bool             // as it has said
 	replaced       bool             // a newer process has claimed its name
@@ -123,7 +126,7 @@ func New(t *metadata.Type, loads *load.Table, now sharding.Instant, off Mutation
 	f := &Fleet{
 		t: t, loads: loads, leases: lease.NewLedger(0, lease.Mutations{}), off: off, sessions: map[uint32]*session{},
 		shards: newShards(t.NumShards()), pending: newPending(), changed: true, emptyAt: math.MinInt64,
-		began: now, formerSizes: map[uint32]formerSize{},
+		began: now, firstIndex: t.Cluster().Index(), formerSizes: map[uint32]formerSize{},
 	}
 	f.size = t.NumExpected()
 	for _, n := range t.Slots() {

@@ -17,8 +17,8 @@ import (
 // stop has timed out, or an aborted preparation. A name with new data also returns to its owner whatever its new load.
 //
 // A call lists all that its worker holds, and only the reply to it can add to that. So a reply leaves out each start
-// and preparation that would take those lists over a hard limit. It follows when there is room. Otherwise it times
-// out, and the shard is tried on another worker. A shard without any figure counts as nothing here.
+// and preparation that would take those lists over a hard limit. It follows when there is room. Otherwise the shard
+// is tried on another worker after worker.timeout. A shard without any figure counts as nothing here.
 //
 // A new leader does not know the sizes of names that were edited before its term, and may not have read the limits
 // yet. Then it starts nothing beside a shard that is ending, for at most unknownRoomTimeout.
@@ -26,7 +26,8 @@ import (
 const (
 	unknownRoomTimeout = time.Minute
 
-	roomDetail = "some shards wait for room under a hard limit"
+	roomDetail   = "some shards wait for room under a hard limit"
+	noRoomReason = "the worker has had no room for it under a hard limit"
 )
 
 // formerSize is the most that a shard's grants up to an epoch may hold, by metric. Its name has since been deleted or
@@ -45,11 +46,14 @@ func (f *Fleet) KeepFormerSize(i uint32) {
 	if it != nil && !it.Deleted && it.Name == old.Name && bytes.Equal(it.Data, old.Data) {
 		return
 	}
-	figures := map[string]protocol.Figure{}
+	figures, earlier := map[string]protocol.Figure{}, f.formerSizes[i]
+	if earlier.epoch != f.t.Epoch(i) { // it is about an older grant, perhaps of another name
+		earlier = formerSize{}
+	}
 	for _, metric := range metrics {
 		declared, _ := old.Load.Of(metric)
 		measured := f.loads.Figure(f.t, metric, i)
-		figures[metric] = max(f.formerSizes[i].figures[metric], orZero(declared), orZero(measured))
+		figures[metric] = max(earlier.figures[metric], orZero(declared), orZero(measured))
 	}
 	f.formerSizes[i] = formerSize{f.t.Epoch(i), figures}
 }
@@ -123,15 +127,15 @@ func (r room) fits(g workerapi.Grant) bool {
 // withholdExcess removes the starts and preparations for which a worker has no room from its reply.
 func (f *Fleet) withholdExcess(now sharding.Instant, s *session, c *workerapi.Call, r *workerapi.Reply) {
 	unsureSince := cmp.Or(s.unsureSince, now)
-	s.unsureSince = 0
+	s.unsureSince, s.lacksRoom = 0, nil
 	addsNothing := len(r.Prepare) == 0 && slices.Equal(r.Run, c.Running)
 	if addsNothing || f.off.Room || f.Constraints().Policy.PermitsAll() {
 		return
 	}
 	held := slices.Concat(c.Running, c.Busy, c.Preparing, c.Prepared)
-	isListed, isPrepared := setOf(held, c.Failed), map[uint32]bool{}
+	isListed, prepared := setOf(held, c.Failed), map[uint32]sharding.Epoch{}
 	for _, g := range slices.Concat(c.Preparing, c.Prepared) {
-		isPrepared[g.Shard()] = true
+		prepared[g.Shard()] = g.Epoch()
 	}
 	if f.isRoomUnknown(now, c, r) {
 		s.unsureSince = unsureSince
@@ -139,10 +143,15 @@ func (f *Fleet) withholdExcess(now sharding.Instant, s *session, c *workerapi.Ca
 	waits := s.unsureSince != 0 && now.Sub(unsureSince) < unknownRoomTimeout
 	room, declares := f.roomOf(s.member, held), metadata.DeclarationsOf(f.t).Names > 0
 	isWithheld := func(g workerapi.Grant) bool {
+		epoch, isPrepared := prepared[g.Shard()]
+		hasSameData := !waits && epoch > f.formerSizes[g.Shard()].epoch
 		switch {
 		case isListed[g]:
-		case isPrepared[g.Shard()] && !declares: // it is loaded already, and nothing says that it will be larger
-		case waits && !isPrepared[g.Shard()], !room.fits(g):
+		case isPrepared && (hasSameData || !declares): // it is loaded already, and nothing says that it will be larger
+		case waits && !isPrepared:
+			return true
+		case !room.fits(g):
+			s.lacksRoom.Add(g.Shard())
 			return true
 		default:
 			room.add(g)
@@ -168,13 +177,34 @@ func (f *Fleet) withholdExcess(now sharding.Instant, s *session, c *workerapi.Ca
 // isRoomUnknown reports whether a worker may hold more than the leader can count.
 func (f *Fleet) isRoomUnknown(now sharding.Instant, c *workerapi.Call, r *workerapi.Reply) bool {
 	goesOn := setOf(r.Run, r.Prepare)
-	hasEnding := slices.ContainsFunc(slices.Concat(c.Running, c.Busy, c.Preparing, c.Prepared),
-		func(g workerapi.Grant) bool { return !goesOn[g] })
+	ending := slices.DeleteFunc(slices.Concat(c.Running, c.Busy, c.Preparing, c.Prepared),
+		func(g workerapi.Grant) bool { return goesOn[g] })
 	constraints := f.Constraints()
 	if !constraints.Policy.Binds() {
-		return hasEnding || metadata.DeclarationsOf(f.t).Names > 0
+		return len(ending) > 0 || metadata.DeclarationsOf(f.t).Names > 0
 	}
-	return hasEnding && constraints.HasLimits() && f.t.Named() && now.Sub(f.began) < unknownRoomTimeout
+	isNew := now.Sub(f.began) < unknownRoomTimeout
+	return isNew && constraints.HasLimits() && f.t.Named() && slices.ContainsFunc(ending, f.mayHaveOldData)
+}
+
+// mayHaveOldData reports whether the name of a grant that is ending may have been edited before this term.
+func (f *Fleet) mayHaveOldData(g workerapi.Grant) bool {
+	i := g.Shard()
+	if !f.t.Owns(i, g.Epoch()) {
+		return true
+	}
+	return f.t.LastCause(i) == protocol.CauseEdited && f.t.ShardChangedAt(i) <= f.firstIndex
+}
+
+// giveUpWithheld takes a shard from a worker that has had no room for it. That is no fault of the worker, but the
+// shard is to try another.
+func (f *Fleet) giveUpWithheld(now sharding.Instant, s *session, i uint32) {
+	if f.shards.failures[i].epoch != f.t.Epoch(i) {
+		next := f.recentFailure(now, i).next(now, s.member.Node, noRoomReason)
+		next.epoch = f.t.Epoch(i)
+		f.shards.failures[i] = next
+	}
+	f.pending.decide(i, f.t.Epoch(i), shardTimedOut)
 }
 
 func setOf(lists ...[]workerapi.Grant) map[workerapi.Grant]bool {
