@@ -68,8 +68,8 @@ func (x *Input) HasCandidate(shard uint32) bool {
 	return has
 }
 
-// HasRoom reports whether some candidate may take a shard now.
-func (x *Input) HasRoom(shard uint32) bool {
+// HasCapacity reports whether some candidate may take a shard now.
+func (x *Input) HasCapacity(shard uint32) bool {
 	return x.HasCandidate(shard) &&
 		slices.ContainsFunc(x.in.Candidates, func(n int) bool { return x.Check(shard, n).Permits() })
 }

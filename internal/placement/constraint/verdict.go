@@ -33,8 +33,8 @@ const (
 	Permitted Effect = iota
 	// Forbidden lasts until a rule or a label changes. A shard that is on such a node should leave it.
 	Forbidden
-	// NoRoom may end when other shards leave the node. Check never says so of a node that has the shard already.
-	NoRoom
+	// NoCapacity may end when other shards leave the node. Check never says so of a node that has the shard already.
+	NoCapacity
 	// Pending ends by itself, once the leader knows more. A source may choose such a node, and its choice then waits.
 	Pending
 )
@@ -53,11 +53,11 @@ var kinds = [NumKinds]struct {
 		"put the name with another rule"},
 	PolicyRule: {"policy rule", Forbidden, "the policy's %[2]s forbids %[1]s",
 		"swap the policy"},
-	Quarantine: {"quarantine", NoRoom, "the shard is in quarantine, and %[1]s is not an empty spare",
+	Quarantine: {"quarantine", NoCapacity, "the shard is in quarantine, and %[1]s is not an empty spare",
 		"start it with drover shard move"},
-	MaxShards: {"max_shards", NoRoom, "%[1]s is at worker.max_shards",
+	MaxShards: {"max_shards", NoCapacity, "%[1]s is at worker.max_shards",
 		"raise that setting"},
-	HardLimit: {"hard limit", NoRoom, "%s has no room for it under the policy's hard %s",
+	HardLimit: {"hard limit", NoCapacity, "%s has no room for it under the policy's hard %s",
 		"raise the limit"},
 	UnknownTerms: {"unknown terms", Pending, "the leader has yet to read whether the strategy permits %[1]s",
 		"see drover strategy list, and try again"},
@@ -91,8 +91,8 @@ func (v Verdict) Permits() bool { return v.Kind == None }
 // Forbids reports whether the effect is Forbidden, so that waiting would not help.
 func (v Verdict) Forbids() bool { return v.Effect() == Forbidden }
 
-// Excludes reports whether it is Forbidden or NoRoom, so that a source has to choose another node.
-func (v Verdict) Excludes() bool { return v.Effect() == Forbidden || v.Effect() == NoRoom }
+// Excludes reports whether it is Forbidden or NoCapacity, so that a source has to choose another node.
+func (v Verdict) Excludes() bool { return v.Effect() == Forbidden || v.Effect() == NoCapacity }
 
 // String returns the reason, as a clause for an operator.
 func (v Verdict) String() string {

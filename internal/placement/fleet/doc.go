@@ -30,5 +30,5 @@
 //
 // None of this affects safety: deaths.go finds a shard that kills its workers, shards.go separates those that fail
 // together, health.go and shared.go judge workers, and starts.go paces starts. prepare.go ends preparations,
-// and room.go keeps starts within hard limits.
+// and capacity.go keeps starts within hard limits.
 package fleet

@@ -35,9 +35,9 @@ type Mutations struct {
 	Adopt   bool // rule 4: assume that the leases of an earlier leader end with its term
 	Seen    bool // rule 5: ignore what the worker has seen
 
-	Deaths bool // an expiry counts against no shard
-	Shared bool // the health of each worker counts at once, and alone
-	Room   bool // a reply starts shards whatever the worker still holds
+	Deaths   bool // an expiry counts against no shard
+	Shared   bool // the health of each worker counts at once, and alone
+	Capacity bool // a reply starts shards whatever the worker still holds
 
 	// Calls is for package model, which cannot call for a worker because it lacks its ID. Each registered worker is
 	// established, never expires, and starts its shards at once.
@@ -76,7 +76,7 @@ type Fleet struct {
 
 	began       sharding.Instant      // the term
 	firstIndex  uint64                // of the log, at that time
-	formerSizes map[uint32]formerSize // by shard; see room.go
+	formerSizes map[uint32]formerSize // by shard; see capacity.go
 }
 
 // session is the leader's contact with one worker.
@@ -104,8 +104,8 @@ type session struct {
 	withheld bool
 	// unsureSince is when its replies began to omit shards because its room is unknown, or 0 if the latest has not.
 	unsureSince sharding.Instant
-	// lacksRoom has the shards that its latest reply has omitted because of a hard limit.
-	lacksRoom metadata.ShardSet
+	// lacksCapacity has the shards that its latest reply has omitted because of a hard limit.
+	lacksCapacity metadata.ShardSet
 
 	leaving, gone  bool             // as it has said
 	replaced       bool             // a newer process has claimed its name

@@ -223,7 +223,7 @@ func (f *Fleet) reviewShard(now sharding.Instant, s *session, c *workerapi.Call,
 	case seen < f.changedAt(i) && !f.shards.told[i]: // the reply to this call is the first that has the change
 		f.shards.setSince(i, max(now, 1))
 		f.shards.told[i] = true
-	case state == protocol.Homed && listed == unlisted && s.lacksRoom.Has(i):
+	case state == protocol.Homed && listed == unlisted && s.lacksCapacity.Has(i):
 		if now.Sub(since) > f.timeout() {
 			f.giveUpWithheld(now, s, i)
 		}

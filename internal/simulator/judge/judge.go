@@ -365,7 +365,7 @@ func (j *Judge) unallocated(goal *pluginapi.Goal, terms *constraint.Input) strin
 		owner := in.OwnerOf(shard)
 		_, isExcused := slices.BinarySearch(excused, shard)
 		if terms != nil {
-			isExcused = !terms.HasRoom(shard)
+			isExcused = !terms.HasCapacity(shard)
 		}
 		return isExcused || owner != pluginapi.NoTarget && in.Nodes[owner].State != pluginapi.StateDraining &&
 			in.Nodes[owner].State != pluginapi.StateLeaving

@@ -147,7 +147,7 @@ func (j *Judge) misplaced(terms *constraint.Input) (free, stranded []uint32) {
 	for shard := range uint32(len(j.input.Owners)) {
 		switch {
 		case !terms.IsMisplaced(shard) || !placement.Movable(shard):
-		case terms.HasRoom(shard):
+		case terms.HasCapacity(shard):
 			free = append(free, shard)
 		case !terms.HasCandidate(shard):
 			stranded = append(stranded, shard)

@@ -123,7 +123,7 @@ func TestHardLimitMutations(t *testing.T) {
 		if !o.mixed.has(featureDeclared) {
 			continue
 		}
-		o.Coordinator.Workers.Room = true
+		o.Coordinator.Workers.Capacity = true
 		if v := Run(o).Violation; v != nil && v.Invariant == "I49" {
 			t.Logf("seed %d: %v", seed, v)
 			assert.Nil(t, Run(mixed(seed)).Violation, "with the check")

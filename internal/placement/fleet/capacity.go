@@ -21,13 +21,13 @@ import (
 // is tried on another worker after worker.timeout. A shard without any figure counts as nothing here.
 //
 // A new leader does not know the sizes of names that were edited before its term, and may not have read the limits
-// yet. Then it starts nothing beside a shard that is ending, for at most unknownRoomTimeout.
+// yet. Then it starts nothing beside a shard that is ending, for at most unknownUsageTimeout.
 
 const (
-	unknownRoomTimeout = time.Minute
+	unknownUsageTimeout = time.Minute
 
-	roomDetail   = "some shards wait for room under a hard limit"
-	noRoomReason = "the worker has had no room for it under a hard limit"
+	capacityDetail = "some shards wait for room under a hard limit"
+	capacityReason = "the worker has had no room for it under a hard limit"
 )
 
 // formerSize is the most that a shard's grants up to an epoch may hold, by metric. Its name has since been deleted or
@@ -92,14 +92,14 @@ func (u *usage) totalWith(shard uint32, size protocol.Figure) protocol.Figure {
 	return u.total.Plus(size - min(size, u.sizes[shard]))
 }
 
-// room is what one worker holds against all hard limits.
-type room struct {
+// capacity is what one worker holds against all hard limits.
+type capacity struct {
 	fleet  *Fleet
 	usages []*usage
 }
 
-func (f *Fleet) roomOf(who sharding.Member, held []workerapi.Grant) room {
-	r := room{fleet: f}
+func (f *Fleet) capacityOf(who sharding.Member, held []workerapi.Grant) capacity {
+	r := capacity{fleet: f}
 	for limit, most := range f.Constraints().HardLimitsOf(who) {
 		u := &usage{limit: limit, most: protocol.FigureOf(float64(most)), sizes: map[uint32]protocol.Figure{}}
 		r.usages = append(r.usages, u)
@@ -110,7 +110,7 @@ func (f *Fleet) roomOf(who sharding.Member, held []workerapi.Grant) room {
 	return r
 }
 
-func (r room) add(g workerapi.Grant) {
+func (r capacity) add(g workerapi.Grant) {
 	for _, u := range r.usages {
 		i, size := g.Shard(), r.fleet.sizeOf(g, u.limit)
 		u.total = u.totalWith(i, size)
@@ -118,7 +118,7 @@ func (r room) add(g workerapi.Grant) {
 	}
 }
 
-func (r room) fits(g workerapi.Grant) bool {
+func (r capacity) fits(g workerapi.Grant) bool {
 	return !slices.ContainsFunc(r.usages, func(u *usage) bool {
 		return u.limit.Selects(g.Shard()) && u.totalWith(g.Shard(), r.fleet.sizeOf(g, u.limit)) > u.most
 	})
@@ -127,9 +127,9 @@ func (r room) fits(g workerapi.Grant) bool {
 // withholdExcess removes the starts and preparations for which a worker has no room from its reply.
 func (f *Fleet) withholdExcess(now sharding.Instant, s *session, c *workerapi.Call, r *workerapi.Reply) {
 	unsureSince := cmp.Or(s.unsureSince, now)
-	s.unsureSince, s.lacksRoom = 0, nil
+	s.unsureSince, s.lacksCapacity = 0, nil
 	addsNothing := len(r.Prepare) == 0 && slices.Equal(r.Run, c.Running)
-	if addsNothing || f.off.Room || f.Constraints().Policy.PermitsAll() {
+	if addsNothing || f.off.Capacity || f.Constraints().Policy.PermitsAll() {
 		return
 	}
 	held := slices.Concat(c.Running, c.Busy, c.Preparing, c.Prepared)
@@ -137,11 +137,11 @@ func (f *Fleet) withholdExcess(now sharding.Instant, s *session, c *workerapi.Ca
 	for _, g := range slices.Concat(c.Preparing, c.Prepared) {
 		prepared[g.Shard()] = g.Epoch()
 	}
-	if f.isRoomUnknown(now, c, r) {
+	if f.isUsageUnknown(now, c, r) {
 		s.unsureSince = unsureSince
 	}
-	waits := s.unsureSince != 0 && now.Sub(unsureSince) < unknownRoomTimeout
-	room, declares := f.roomOf(s.member, held), metadata.DeclarationsOf(f.t).Names > 0
+	waits := s.unsureSince != 0 && now.Sub(unsureSince) < unknownUsageTimeout
+	capacity, declares := f.capacityOf(s.member, held), metadata.DeclarationsOf(f.t).Names > 0
 	isWithheld := func(g workerapi.Grant) bool {
 		epoch, isPrepared := prepared[g.Shard()]
 		hasSameData := !waits && epoch > f.formerSizes[g.Shard()].epoch
@@ -150,11 +150,11 @@ func (f *Fleet) withholdExcess(now sharding.Instant, s *session, c *workerapi.Ca
 		case isPrepared && (hasSameData || !declares): // it is loaded already, and nothing says that it will be larger
 		case waits && !isPrepared:
 			return true
-		case !room.fits(g):
-			s.lacksRoom.Add(g.Shard())
+		case !capacity.fits(g):
+			s.lacksCapacity.Add(g.Shard())
 			return true
 		default:
-			room.add(g)
+			capacity.add(g)
 		}
 		return false
 	}
@@ -168,14 +168,14 @@ func (f *Fleet) withholdExcess(now sharding.Instant, s *session, c *workerapi.Ca
 	for _, g := range r.Prepare {
 		s.preparing = append(s.preparing, g.Shard())
 	}
-	s.withheld, r.Detail = s.withheld || waits, cmp.Or(r.Detail, roomDetail)
+	s.withheld, r.Detail = s.withheld || waits, cmp.Or(r.Detail, capacityDetail)
 	if waits && r.State == workerapi.Up { // nothing would end its wait, so it has to call again
 		r.State = workerapi.Joining
 	}
 }
 
-// isRoomUnknown reports whether a worker may hold more than the leader can count.
-func (f *Fleet) isRoomUnknown(now sharding.Instant, c *workerapi.Call, r *workerapi.Reply) bool {
+// isUsageUnknown reports whether a worker may hold more than the leader can count.
+func (f *Fleet) isUsageUnknown(now sharding.Instant, c *workerapi.Call, r *workerapi.Reply) bool {
 	goesOn := setOf(r.Run, r.Prepare)
 	ending := slices.DeleteFunc(slices.Concat(c.Running, c.Busy, c.Preparing, c.Prepared),
 		func(g workerapi.Grant) bool { return goesOn[g] })
@@ -183,7 +183,7 @@ func (f *Fleet) isRoomUnknown(now sharding.Instant, c *workerapi.Call, r *worker
 	if !constraints.Policy.Binds() {
 		return len(ending) > 0 || metadata.DeclarationsOf(f.t).Names > 0
 	}
-	isNew := now.Sub(f.began) < unknownRoomTimeout
+	isNew := now.Sub(f.began) < unknownUsageTimeout
 	return isNew && constraints.HasLimits() && f.t.Named() && slices.ContainsFunc(ending, f.mayHaveOldData)
 }
 
@@ -200,7 +200,7 @@ func (f *Fleet) mayHaveOldData(g workerapi.Grant) bool {
 // shard is to try another.
 func (f *Fleet) giveUpWithheld(now sharding.Instant, s *session, i uint32) {
 	if f.shards.failures[i].epoch != f.t.Epoch(i) {
-		next := f.recentFailure(now, i).next(now, s.member.Node, noRoomReason)
+		next := f.recentFailure(now, i).next(now, s.member.Node, capacityReason)
 		next.epoch = f.t.Epoch(i)
 		f.shards.failures[i] = next
 	}
