@@ -164,7 +164,10 @@ func (w *Worker) addLoad(call *workerapi.Call, running []workerapi.Grant) {
 				unmeasured = append(unmeasured, uint32(k))
 			}
 		}
-		call.Load[metric], call.Unmeasured[metric] = values, unmeasured
+		call.Load[metric] = values
+		if slices.Contains(values, 0) { // only a 0 can be either
+			call.Unmeasured[metric] = unmeasured
+		}
 	}
 }
 

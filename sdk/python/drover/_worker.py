@@ -310,7 +310,8 @@ class Worker:
                 call["load"] = {name: [run.load.get(name, 0) if run else 0 for run in runs] for name in self._metrics}
                 call["unmeasured"] = {
                     name: [index for index, run in enumerate(runs) if not run or name not in run.load]
-                    for name in self._metrics
+                    for name, values in call["load"].items()
+                    if 0 in values  # only a 0 can be either
                 }
                 if not command.keeps_wait:
                     post(self._io, self._abandon, Wait)

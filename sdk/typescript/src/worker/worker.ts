@@ -422,7 +422,9 @@ export class Worker {
     const loads = report.running.map(([id]) => this.#runs.get(id)?.load);
     const byMetric = (of: (name: string) => number[]) => Object.fromEntries([...this.#metrics].map((m) => [m, of(m)]));
     const load = byMetric((metric) => loads.map((values) => values?.get(metric) ?? 0));
-    const unmeasured = byMetric((metric) => loads.flatMap((values, index) => (values?.has(metric) ? [] : [index])));
+    const indexes = byMetric((metric) => loads.flatMap((values, index) => (values?.has(metric) ? [] : [index])));
+    // Only a 0 can be either measured or not.
+    const unmeasured = Object.fromEntries(Object.entries(indexes).filter(([metric]) => load[metric]?.includes(0)));
     const running = report.digest ? [] : report.running;
     const identity = { name, id: this.#id, address, zone, tags, capacity };
     const body = JSON.stringify({ ...identity, ...report, running, load, unmeasured });
