@@ -68,7 +68,7 @@ type step struct {
 type pattern map[string]any
 
 func (p pattern) matches(call workerapi.Call) bool {
-	fields := map[string]any{"unhealthy": "", "state": "", "digest": ""}
+	fields := map[string]any{"unhealthy": "", "state": "", "digest": "", "unmeasured": map[string]any{}}
 	for _, list := range []string{"running", "busy", "failed", "preparing", "prepared"} {
 		fields[list] = []any{}
 	}
