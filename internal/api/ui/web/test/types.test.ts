@@ -147,9 +147,10 @@ test("workers", async (t) => {
   await t.test("the most of them stay usable", async () => {
     const [real] = (await call(a, "GET", "/cluster/workers")).types;
     const nodes = Array.from({ length: 4096 }, (_, i) => `poller-${i}`);
-    const workers = nodes.map(
-      (name, i): Worker => ({ ...real.workers.at(-1), name, shards: 24, overdue: i === 3000, metrics: { cost: i } }),
-    );
+    const workers = nodes.map((name, i): Worker => {
+      const load = [{ metric: "cost", sum: i }];
+      return { ...real.workers.at(-1), name, shards: 24, overdue: i === 3000, metrics: { cost: i }, load };
+    });
     const homes = Array.from({ length: 100_000 }, (_, shard) => shard % nodes.length);
     const views = {
       workers: { types: [{ ...real, shards: homes.length, count: nodes.length, overdue: 1, workers }] },
