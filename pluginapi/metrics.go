@@ -156,10 +156,22 @@ func (m NodeMetric) key() string  { return m.Name }
 func inKeyOrder[T keyed](entries []T) []T {
 	for i := 1; i < len(entries); i++ {
 		if keyLess(entries[i].key(), entries[i-1].key()) {
-			entries = slices.Clone(entries)
-			slices.SortFunc(entries, func(a, b T) int { return compareKeys(a.key(), b.key()) })
-			break
+			return sortedByKey(entries)
 		}
 	}
 	return entries
+}
+
+// sortedByKey returns a sorted copy. It sorts indexes, so that a module links one sort for all types of entries.
+func sortedByKey[T keyed](entries []T) []T {
+	order := make([]int, len(entries))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(a, b int) int { return compareKeys(entries[a].key(), entries[b].key()) })
+	sorted := make([]T, len(entries))
+	for i, k := range order {
+		sorted[i] = entries[k]
+	}
+	return sorted
 }
